@@ -8,7 +8,7 @@ from argparse import ArgumentParser
 from functools import partial
 from time import process_time
 
-from tests.simulation.scenario import OUTAGE, OUTAGE_AFTER_WRITE
+from tests.simulation.scenario import OUTAGE, OUTAGE_AFTER_WRITE, STUCK
 from tests.simulation.world import World
 
 show = partial(print, flush=True)
@@ -35,8 +35,11 @@ parser.add_argument("seed", type=int)
 parser.add_argument("--minutes", type=float)
 parser.add_argument("--outage", action="store_true", help="take the controllers away for long")
 parser.add_argument("--outage-after-write", action="store_true", help="the same, between a write and the next head")
+parser.add_argument("--stuck", action="store_true", help="stop one broker's metadata, and ask each broker about itself")
 arguments = parser.parse_args()
 changes = OUTAGE_AFTER_WRITE if arguments.outage_after_write else OUTAGE if arguments.outage else {}
+if arguments.stuck:
+    changes = changes | STUCK
 if arguments.minutes is not None:
     sys.exit(1 if run_many(arguments.seed, arguments.minutes, changes) else 0)
 world = World(arguments.seed, **changes)

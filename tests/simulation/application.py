@@ -5,7 +5,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from tests.simulation.clients import Client
-from tests.simulation.requests import PlannedRequest, draw, draw_weights
+from tests.simulation.requests import ABOUT_ONE_BROKER, PlannedRequest, draw, draw_weights
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 
@@ -49,6 +49,19 @@ class Application:
                 f"client-{number}", f"app-{number % 2}", self.principal(), _bursts(random, share, scenario.burst)
             )
             self._clock.after(random.uniform(0, 60), self.open, plan)
+        if scenario.stuck_ms:
+            for node_id in self._world.members:
+                self._clock.after(random.uniform(0, 60), self._inspect, NodeId(node_id), None)
+
+    def _inspect(self, node_id: NodeId, client: Client | None) -> None:
+        """An operator's tool asks one broker for its log directories or its configs, again and again."""
+        if self._world.healed:
+            return
+        if client is None or client.closed:
+            client = self.connect(Plan(f"tool-{node_id}", "app-0", self.principal(), []), node_id)
+        if client is not None and not client.expected:
+            client.submit(self._random.choices(ABOUT_ONE_BROKER, k=self._random.randint(1, 2)))
+        self._clock.after(self._random.uniform(20, 200), self._inspect, node_id, client)
 
     def open(self, plan: Plan) -> None:
         """Connects a client, if necessary later, and plans when it sends its requests."""

@@ -1,7 +1,7 @@
 """Bugs that make reads wait, fail or lose the guarantee without need, registered with those of `bugs`."""
 
 from tests.simulation.bugs import bug
-from tests.simulation.scenario import OUTAGE, OUTAGE_AFTER_WRITE, Kind
+from tests.simulation.scenario import OUTAGE, OUTAGE_AFTER_WRITE, STUCK, Kind
 from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.cluster.state import Cluster
@@ -119,6 +119,11 @@ def _unproven(patch):
     patch.setattr(
         Fallback, "channel_if_offset_unknown", lambda self, exchange, *rest: self._own_without_proof(exchange, *rest)
     )
+
+
+@bug("own", "a read about a broker that is merely late does not wait", Kind.LAG, "reads_give_up_for_a_reason", **STUCK)
+def _never_waits(patch):
+    patch.setattr(Fallback, "channel_to_stuck_broker", Fallback._own_if_about_late_broker)
 
 
 @bug(

@@ -8,7 +8,7 @@ from math import inf
 from tests.simulation.trace import Violation
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS
-from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.settings import Barrier, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 
 ROUNDING_MS = 1e-6
@@ -44,6 +44,13 @@ def reads_give_up_for_a_reason(driver, note):
     # No later record comes to prove an effect. A read at level `linearizable` still waits for a proof.
     if world.scenario.level is not Level.LINEARIZABLE and note.decision == "unproven":
         is_unknowable |= any(map(driver.observer.is_at_still_head, world.nodes))
+        if note.planned.is_about_one_broker and world.scenario.on_timeout is not OnTimeout.CLOSE:
+            node_id = client.connection.node_id
+            if has_timed_out:
+                driver.observer.read_about_broker_timed_out(node_id)
+            elif driver.observer.is_stuck(node_id):
+                world.counts[f"{note.planned.api_key.name} at a stuck broker"] += 1
+                return
     if not (has_timed_out or is_unknowable or is_limited or client.has_lost_broker or note.has_bad_token):
         raise Violation("reads_give_up_for_a_reason", f"{note} has arrived at {note.arrived_ms:.0f}")
 

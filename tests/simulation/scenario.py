@@ -46,6 +46,9 @@ OUTAGE = {
 OUTAGE_AFTER_WRITE = OUTAGE | {"outage_follows_write": True, "refused": "never", "burst": 0.6, "write_errors": 0.1}
 """Changes of a scenario: the outage begins between a successful write and the next head."""
 
+STUCK = {"stuck_ms": 1200.0, "duration_ms": 2000.0, "brokers": 3, "wait_timeout_ms": 400, "noop_ms": 80.0}
+"""Changes of a scenario: one broker's metadata stands still, and an operator's tool asks each broker about itself."""
+
 FAST_READS = {
     "fast_path": True,
     "level": Level.SESSION,
@@ -94,6 +97,7 @@ class Scenario:
         outage_ms: for how long the controllers go away, at some moment in the first half of the run.
         outage_follows_write: they go away just after a write instead, which brokers may never get. Clients also delete
             the topics that they have just created, so that a late broker seems to show the deletion.
+        stuck_ms: for how long the last broker fetches no records. An operator's tool then runs too.
         election_ms: for how long controllers may be away before that is an outage.
         busy_timeout_ms: how long a read waits where a retry could do no better; None: no longer than other reads.
     """
@@ -146,6 +150,7 @@ class Scenario:
     only_fault: str = ""
     outage_ms: float = 0.0
     outage_follows_write: bool = False
+    stuck_ms: float = 0.0
     election_ms: int = 5000
     busy_timeout_ms: int | None = None
 

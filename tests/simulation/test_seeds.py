@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from tests.simulation.scenario import FAST_READS, KINDS, NEW_SEEDS, OUTAGE, OUTAGE_AFTER_WRITE
+from tests.simulation.scenario import FAST_READS, KINDS, NEW_SEEDS, OUTAGE, OUTAGE_AFTER_WRITE, STUCK
 from tests.simulation.world import World
 from tidegate.sidecar.core.routing.reads.saturation import Saturation
 from tidegate.sidecar.core.sessions.levels import Level
@@ -205,6 +205,18 @@ def test_no_fast_read_breaks_an_invariant():
         counts += world.counts
     assert counts["fast route"] >= 10
     assert counts["fast on a cached route"] >= 50
+
+
+@pytest.mark.no_cover
+@pytest.mark.slow
+def test_no_stuck_broker_breaks_an_invariant():
+    counts = Counter()
+    for seed in range(NEW_SEEDS, NEW_SEEDS + CHUNK // 5):
+        world = World(seed, **STUCK)
+        world.run()
+        counts += world.counts
+    assert counts["DESCRIBE_LOG_DIRS at a stuck broker"] >= 20
+    assert counts["DESCRIBE_CONFIGS at a stuck broker"] >= 20
 
 
 def test_the_same_seed_gives_the_same_trace() -> None:

@@ -152,6 +152,8 @@ class World:
             clock.after(scenario.duration_ms / 2, self._grant)
         if scenario.outage_ms and not scenario.outage_follows_write:
             clock.after(random.uniform(0, scenario.duration_ms / 2), self.log.hang, scenario.outage_ms)
+        if scenario.stuck_ms:
+            clock.after(random.uniform(0, 300), self.nodes[scenario.brokers].pause, scenario.stuck_ms)
         for _ in range(scenario.faults):
             clock.after(random.uniform(20, 0.8 * scenario.duration_ms), self._faults.inject)
 

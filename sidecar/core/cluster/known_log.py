@@ -15,12 +15,15 @@ class KnownLog:
         fall: when a broker came back with a lower position than before, and the highest position of any broker
             until then. The next confirmed head tells whether the log is a new one. Where the head is refused, the
             fall alone does.
+        timed_out_at: the position at which a read about each broker last timed out, as its `Broker.learned`. That
+            value changes when the position moves, and also when another process reports the same position.
     """
 
     def __init__(self) -> None:
         self.topics = KnownTopics()
         self.highest_offsets: dict[NodeId, Offset] = {}
         self.fall: tuple[Seq, Offset] | None = None
+        self.timed_out_at: dict[NodeId, Seq] = {}
 
     def position_shown(self, node_id: NodeId, offset: Offset) -> None:
         """Takes a position of any process of this broker."""

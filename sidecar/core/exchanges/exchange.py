@@ -30,6 +30,7 @@ class Request:
     Attributes:
         session_effect: what its response adds to the session.
         pinned: only the client's own broker may respond.
+        is_about_one_broker: it asks for nothing but that broker's own log directories, configs or loggers.
         effective: the response shows what is effective on the broker, not only what its image has.
         shows_shared_effects: some of that is in effect on other brokers too, and must not go back there.
         mixed: part of the response shows that, and another part something else.
@@ -51,6 +52,7 @@ class Request:
     kind: Kind
     session_effect: SessionEffect
     pinned: bool = False
+    is_about_one_broker: bool = False
     effective: bool = False
     shows_shared_effects: bool = False
     mixed: bool = False

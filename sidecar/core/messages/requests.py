@@ -66,6 +66,7 @@ def _read_request(payload: bytes) -> Pausing[Request]:
         kind=traits.kind,
         session_effect=traits.session_effect,
         pinned=traits.pinned,
+        is_about_one_broker=traits.pinned,
         effective=traits.effective,
         shows_shared_effects=traits.shows_shared_effects,
         payload=payload,
@@ -119,6 +120,7 @@ def _read_body(request: Request) -> Pausing[None]:
     """Sets the attributes that depend on the body of any other gated read."""
     api_key, api_version, payload = request.api_key, request.api_version, request.payload
     shows_shared: set[bool] = set()
+    names_a_broker: set[bool] = set()
 
     def see(element: Any) -> None:
         if api_key == ApiKey.DESCRIBE_CONFIGS:
@@ -127,6 +129,7 @@ def _read_body(request: Request) -> Pausing[None]:
             request.effective = request.effective or is_broker
             # The broker without a name stands for the defaults of the cluster.
             shows_shared.add(is_broker and not element["resource_name"])
+            names_a_broker.add(is_broker and bool(element["resource_name"]))
         elif api_key == ApiKey.LIST_CONFIG_RESOURCES:
             shows_shared.add(element in MANAGED_RESOURCES)
 
@@ -138,6 +141,7 @@ def _read_body(request: Request) -> Pausing[None]:
     request.shows_shared_effects = request.shows_shared_effects or True in shows_shared
     request.effective = request.effective or request.shows_shared_effects
     request.mixed = len(shows_shared) > 1
+    request.is_about_one_broker = request.is_about_one_broker or names_a_broker == {True}
 
 
 def _read_write(request: Request) -> Pausing[None]:

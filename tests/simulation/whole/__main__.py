@@ -54,7 +54,7 @@ parser = argparse.ArgumentParser(prog="python -m tests.simulation.whole", descri
 parser.add_argument("seeds", nargs="?", help="SEED or FIRST-LAST; with --minutes the first, by default a random one")
 parser.add_argument("--minutes", type=float, help="run seeds for so much processor time")
 arguments = parser.parse_args()
-first, _, last = (arguments.seeds or str(random.randrange(LIBRDKAFKA_FROM, 2 * LIBRDKAFKA_FROM))).partition("-")
+first, _, last = (arguments.seeds or str(random.randrange(LIBRDKAFKA_FROM, PRODUCERS_FROM))).partition("-")
 if arguments.minutes:
     show(f"from seed {first}")
     in_time = itertools.takewhile(lambda _: time.process_time() < 60 * arguments.minutes, itertools.count(int(first)))

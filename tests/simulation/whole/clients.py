@@ -64,9 +64,26 @@ class Register:
         return int(bool(response["resources"]) if self.kind == "acl" else not response["topics"][0]["error_code"])
 
 
+@dataclass(frozen=True)
+class OwnData:
+    """The `log directories` or the `configs` of one broker, which no other broker can tell."""
+
+    kind: str
+    node_id: int
+
+    def __str__(self):
+        return self.kind
+
+    def read(self):
+        if self.kind == "configs":
+            resource = {"resource_type": 4, "resource_name": str(self.node_id), "configuration_keys": None}
+            return ApiKey.DESCRIBE_CONFIGS, 4, {"resources": [resource]}
+        return ApiKey.DESCRIBE_LOG_DIRS, 4, {"topics": None}
+
+
 @dataclass
 class Call:
-    """A `read`, `write` or `produce`.
+    """A `read`, `write` or `produce`, or an `inspection` of `OwnData`.
 
     Attributes:
         failure: the error code's name, `closed` or `timed out`; empty if the call has worked.
@@ -83,7 +100,7 @@ class Call:
 
     route: str
     kind: str
-    register: Register
+    register: Register | OwnData
     called_s: float = field(default_factory=elapsed_s)
     returned_s: float = math.inf
     node_id: int | None = None
@@ -257,6 +274,23 @@ async def stay(world, dice, name, node_id, pause_s, mechanism=PLAIN):
         await asyncio.sleep(dice.uniform(0, 2 * pause_s))
     for client in clients:
         client.close()
+
+
+async def inspect_brokers(world, dice, duration_s):
+    """An operator's tool, which asks every broker about itself, through the sidecar and directly."""
+    end_s = elapsed_s() + duration_s
+
+    async def inspect(node_id):
+        clients = [Client(world, route, "tool", node_id) for route in (THROUGH, DIRECT)]
+        # A client that could not connect has moved on to another broker.
+        while elapsed_s() < end_s and all(client.node_id == node_id for client in clients):
+            data = OwnData(dice.choice(("log directories", "configs")), node_id)
+            await _call_both(clients, "inspection", data, [data.read()])
+            await asyncio.sleep(dice.uniform(0, 1))
+        for client in clients:
+            client.close()
+
+    await asyncio.gather(*map(inspect, BROKERS))
 
 
 async def in_pairs(world, dice, name, kind, pause_s):

@@ -132,6 +132,7 @@ async def formatted_with_new_id(world, dice):
 
 
 async def stuck_broker(world, dice):
+    world.start_tool(8)
     with world.cluster.stuck(world.weather.unused_broker):
         await asyncio.sleep(dice.choice((8, 15)))
 
@@ -140,6 +141,7 @@ async def _late_broker(world, dice, delay_s):
     """The crowd's reads keep the session ahead of the late broker, also if nobody writes."""
     world.crowd(dice, "read", 50, 0, 10)
     world.start_producers(dice, 12, 8)
+    world.start_tool(12)
     await world.cluster.replay_late(world.weather.unused_broker, delay_s, 12)
 
 

@@ -50,7 +50,7 @@ def usability(world):
 
 def availability(world):
     """A call that works directly works through the sidecar. For a write, any response of the broker will do."""
-    for call in _through(world, "read", "write", "produce"):
+    for call in _through(world, "read", "write", "produce", "inspection"):
         has_failed = call.failure in ("closed", "timed out") if call.kind == "write" else call.failure
         if not has_failed or (call.twin is not None and call.twin.failure):
             continue
@@ -110,7 +110,7 @@ def _through(world, *kinds):
 def _awaits_its_stuck_broker(world, call):
     """Reads that cannot be routed wait for the client's own broker, and fail if that broker does not catch up."""
     behind = world.cluster.during(call.called_s, call.returned_s, call.node_id, "stuck", "late")
-    return not world.is_routable(call.mechanism) and any(map(outlasts_a_read, behind))
+    return call.kind != "inspection" and not world.is_routable(call.mechanism) and any(map(outlasts_a_read, behind))
 
 
 def _has_returned_unseen(write, node_id):

@@ -6,11 +6,18 @@ from collections import Counter
 
 import pytest
 
-from tests.simulation.whole.faults import EXTENDED_FAULTS, LIBRDKAFKA_FAULTS, NAMED_FAULTS
+from tests.simulation.whole.faults import (
+    EXTENDED_FAULTS,
+    LIBRDKAFKA_FAULTS,
+    NAMED_FAULTS,
+    stuck_broker,
+    very_late_broker,
+)
 from tests.simulation.whole.logins import PLAIN, SCRAM
-from tests.simulation.whole.world import EXTENDED_FROM, LIBRDKAFKA_FROM, NAMED_FROM, World
+from tests.simulation.whole.world import EXTENDED_FROM, LIBRDKAFKA_FROM, NAMED_FROM, TOOLS_FROM, World
 from tests.support.simulated_time import elapsed_s
 from tidegate.sidecar.core.routing.cluster_updates import ClusterUpdates
+from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.net.admin import reports
 from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
@@ -83,6 +90,24 @@ def test_wait_for_controllers_before_a_timeout_of_both_twins():
 
 def test_postponed_close_does_not_delay_a_producer():
     assert World(1884953190).run().violations == []
+
+
+def seed_with_tool(fault, number=0):
+    count = len(LIBRDKAFKA_FAULTS)
+    return TOOLS_FROM + (LIBRDKAFKA_FAULTS.index(fault) - TOOLS_FROM) % count + number * count
+
+
+@pytest.mark.parametrize("number", range(2 * CHUNKS))
+@pytest.mark.parametrize("fault", [stuck_broker, very_late_broker])
+def test_tool_gets_its_responses(fault, number):
+    world = World(seed_with_tool(fault, number)).run()
+    assert world.violations == [], f"python -m tests.simulation.whole {world.seed}"
+    assert any(call.kind == "inspection" and call.node_id == world.weather.unused_broker for call in world.calls)
+
+
+def test_oracle_notices_a_failing_tool(monkeypatch):
+    monkeypatch.setattr(Fallback, "channel_to_late_broker", lambda _fallback, _held: None)
+    assert {oracle for oracle, _, _ in World(seed_with_tool(stuck_broker)).run().violations} == {"availability"}
 
 
 @pytest.mark.parametrize("chunk", range(CHUNKS))

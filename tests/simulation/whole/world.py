@@ -25,6 +25,8 @@ NAMED_FROM = 2200
 """Seeds from here on also have brokers with names, faults of hosts and of DNS, and producers that start."""
 LIBRDKAFKA_FROM = 1_200_000_000
 """Seeds from here on also have producers like librdkafka's, steadily late brokers, and a sidecar with SCRAM."""
+TOOLS_FROM = 2_400_000_000
+"""In seeds from here on, an operator's tool asks each broker about itself while a broker is stuck or late."""
 START_PAUSE_S = 1.5
 
 
@@ -113,6 +115,11 @@ class World(Run):
         for _ in range(count):
             name = f"start-{next(self._crowd_numbers)}"
             self._clients_running.create_task(start(name, dice.uniform(0, within_s)))
+
+    def start_tool(self, duration_s):
+        """Starts an operator's tool. It has its own dice, so that lower seeds keep their histories."""
+        if self.seed >= TOOLS_FROM:
+            self._clients_running.create_task(clients.inspect_brokers(self, self._dice("tool"), duration_s))
 
     def given_up(self):
         """Returns `tidegate_write_barrier_given_up_total` by node id; a scrape for each call would take too long."""

@@ -1,8 +1,8 @@
 """Chooses a broker for a read that can wait no longer, although no broker is known to have caught up.
 
 A read stops waiting at its own deadline (``on_timeout``), because it delays produce or fetch, because the sidecar
-cannot find out how far its broker is, or because no later record comes to prove an effect. Such responses are counted
-and logged as unproven. `sender` sends the read.
+cannot find out how far its broker is, because it is only about a broker that stays behind, or because no later record
+comes to prove an effect. Such responses are counted and logged as unproven. `sender` sends the read.
 """
 
 from collections.abc import Iterable
@@ -88,6 +88,44 @@ class Fallback:
         if _can_prove(broker):
             self._cluster.obstacles.other_address_used(own.node_id)
         return own
+
+    def channel_to_late_broker(self, held: HeldRead) -> Channel | None:
+        """Returns the client's own connection if a read about its broker has timed out because that broker is behind.
+
+        No other broker can answer such a read, and the late broker's response is the truth about that broker. The
+        position is noted for `channel_to_stuck_broker`. The broker is not given up, so writes still wait for it.
+        """
+        own = self._own_if_about_late_broker(held.exchange, held.bound, held.follows)
+        if own is not None:
+            self._cluster.log.timed_out_at[own.node_id] = self._cluster.view.brokers[own.node_id].learned
+        return own
+
+    def channel_to_stuck_broker(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
+        """Returns the client's own connection if its broker has not moved since a read about that broker timed out."""
+        own = self._own_if_about_late_broker(exchange, bound, follows)
+        if own is None:
+            return None
+        learned = self._cluster.view.brokers[own.node_id].learned
+        return own if self._cluster.log.timed_out_at.get(own.node_id) == learned else None
+
+    def _own_if_about_late_broker(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
+        """Returns the client's own connection if a read is only about its broker, and that broker is behind."""
+        request = exchange.request
+        if not request.is_about_one_broker or self._purgatory.settings.on_timeout is OnTimeout.CLOSE:
+            return None
+        own = self._own_without_proof(exchange, bound, follows)
+        if own is None:
+            return None
+        broker = self._cluster.view.brokers[own.node_id]
+        if broker.visible == UNKNOWN_OFFSET:
+            return None
+        if broker.visible < max(bound.visible, bound.effective):
+            return own
+        # A broker that has stopped at the required offset lacks the next record, which would prove the effect.
+        lacks_effect = not bound.head_promised and not _has_caught_up(request, bound, broker)
+        head = self._cluster.view.head
+        log_end = max(self._cluster.highest_position, UNKNOWN_OFFSET if head is None else head.offset)
+        return own if lacks_effect and broker.visible < log_end else None
 
     def channel_at_still_head(self, exchange: Exchange, candidates: Candidates) -> Channel | None:
         """Returns a channel whose broker is presumed to satisfy a read, unless the level needs a proof."""

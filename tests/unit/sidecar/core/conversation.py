@@ -340,6 +340,7 @@ class Conversation:
             kind=traits.kind,
             session_effect=traits.session_effect,
             pinned=traits.pinned,
+            is_about_one_broker=traits.pinned,
             effective=traits.effective,
             shows_shared_effects=traits.shows_shared_effects,
             topics_end=int(may_create),

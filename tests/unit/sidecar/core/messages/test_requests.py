@@ -99,6 +99,28 @@ def resources(*resource_types):
     return {"resources": [{"resource_type": each, "resource_name": "1"} for each in resource_types]}
 
 
+@pytest.mark.parametrize(
+    ("named", "expected"),
+    [
+        ([(4, "1")], True),
+        ([(8, "1"), (4, "1")], True),
+        ([(4, "1"), (2, "1")], False),
+        ([(32, "1"), (8, "1")], False),
+        ([(4, "1"), (4, "")], False),
+        ([(4, "")], False),
+        ([], False),
+    ],
+)
+def test_configs_about_one_broker(named, expected):
+    body = {"resources": [{"resource_type": kind, "resource_name": name} for kind, name in named]}
+    assert read(payload_of(ApiKey.DESCRIBE_CONFIGS, 4, body)).is_about_one_broker is expected
+
+
+@pytest.mark.parametrize("topics", [None, [{"topic": "orders", "partitions": [0]}]])
+def test_log_dirs_are_about_one_broker(topics):
+    assert read(payload_of(ApiKey.DESCRIBE_LOG_DIRS, 4, {"topics": topics})).is_about_one_broker
+
+
 @pytest.mark.parametrize(("types", "is_of_a_broker"), [((2,), False), ((32,), False), ((4, 2), True), ((2, 8), True)])
 def test_the_configs_and_loggers_of_a_broker_are_read_there_and_have_to_be_in_effect(types, is_of_a_broker):
     described = read(payload_of(ApiKey.DESCRIBE_CONFIGS, 4, resources(*types)))

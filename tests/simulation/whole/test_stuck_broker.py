@@ -1,0 +1,51 @@
+"""What a client that asks a stuck broker about itself sees, and what the operator is told."""
+
+import asyncio
+
+import pytest
+
+from tests.simulation.whole.clients import OwnData, Register
+from tests.simulation.whole.scene import LATE, scripted
+from tests.support.simulated_time import elapsed_s
+from tidegate.codec.api_keys import ApiKey
+
+pytestmark = pytest.mark.ci
+
+
+async def duration_s(client, request):
+    began_s = elapsed_s()
+    await client.ask(request)
+    return elapsed_s() - began_s
+
+
+async def start(scene, *, is_patched=False):
+    await scene.start_cluster(is_patched=is_patched)
+    await scene.start_sidecar(late_s=0)
+    scene.stack.enter_context(scene.cluster.stuck(LATE))
+    await asyncio.sleep(2)
+    return await scene.connect("alice")
+
+
+@pytest.mark.parametrize("is_patched", [False, True])
+@pytest.mark.parametrize("kind", ["log directories", "configs"])
+@scripted
+async def test_only_first_read_waits(scene, kind, is_patched):
+    client = await start(scene, is_patched=is_patched)
+    request = OwnData(kind, LATE).read()
+    assert 3 <= await duration_s(client, request) < 3.1
+    assert await duration_s(client, request) < 0.01
+    assert scene.app.driver.counters.requests[request[0], "unproven"] == 2
+    assert any("possibly stale" in line and "that broker's own data" in line for line in scene.log)
+    assert await scene.read(client) == "User:alice", "other reads are still routed"
+    assert await duration_s(client, Register("topic", "new").write(1, 25_000)) >= 3, "writes still wait"
+
+
+@pytest.mark.parametrize(("resource_type", "name"), [(2, "orders"), (4, "")], ids=["topic", "defaults"])
+@scripted
+async def test_read_about_more_fails(scene, resource_type, name):
+    client = await start(scene)
+    _, version, body = OwnData("configs", LATE).read()
+    await client.ask((ApiKey.DESCRIBE_CONFIGS, version, body))
+    body["resources"].append({"resource_type": resource_type, "resource_name": name, "configuration_keys": None})
+    with pytest.raises((EOFError, ConnectionError)):
+        await client.ask((ApiKey.DESCRIBE_CONFIGS, version, body))
