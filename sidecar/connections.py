@@ -1,8 +1,22 @@
-"""Connections to the nodes of a cluster without a running sidecar, for `tidegate changes` and the demo."""
+"""Connections to the nodes of a cluster without a running sidecar, for `tidegate changes` and the workload."""
 
 from tidegate.sidecar.core.cluster.error_names import error_name
-from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.core.sessions.apis import api_name
+from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.discovery.description import describe, ids_differ
+from tidegate.sidecar.net.credentials.sasl import Login
 
-__all__ = ["BrokerConnection", "BrokerUnavailable", "Connector", "error_name"]
+__all__ = [
+    "BrokerConnection",
+    "BrokerUnavailable",
+    "Connector",
+    "Login",
+    "api_name",
+    "connect",
+    "describe",
+    "error_name",
+    "ids_differ",
+    "in_time",
+]

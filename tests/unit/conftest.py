@@ -8,9 +8,9 @@ from tests.support.waiting import PATIENCE_S
 from tidegate.backend.net.listener import listener
 from tidegate.changes import observer, watching
 from tidegate.cli import changes, lag
-from tidegate.demo import client
 from tidegate.sidecar import survey
 from tidegate.sidecar.net.brokers.addresses import resolver
+from tidegate.workload import client
 
 PATIENCE_MS = int(1000 * PATIENCE_S)
 

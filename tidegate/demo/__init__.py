@@ -1,9 +1,8 @@
-"""The demo: a cluster with a lagging broker, a sidecar, and a workload that counts stale reads with and without it.
+"""The demo: a cluster with a lagging broker, a sidecar, and `tidegate.workload` with and without the sidecar.
 
+runner       runs the demo
 environment  starts and stops the cluster and the sidecars
-changes      the writes, and the reads and uses that must reflect them
-client       a minimal Kafka client
-workload     writes and reads back, directly and through each sidecar
-counts       the counters and results
+workers      which changes are made and when, directly and through each sidecar
+results      the counts of all routes
 display      the output
 """

@@ -10,7 +10,9 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from tidegate.demo.counts import ReadCounts, Results
+from tidegate.demo.results import Results
+from tidegate.workload.counts import ReadCounts
+from tidegate.workload.table import comparison
 
 BAR_CELLS: Final = 40
 _BAR_RECORDS_MIN: Final = 20
@@ -84,25 +86,7 @@ def opening(snapshot: Snapshot) -> str:
 
 def reads(results: Results) -> Table:
     """Return the table that compares the paths."""
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    table.add_column("")
-    for name in ("reads", "stale", "", "refused", "read ms", "write ms", "failed"):
-        table.add_column(name, justify="right")
-    for name, counts in _paths(results).items():
-        table.add_row(
-            name,
-            str(counts.reads),
-            Text(str(counts.stale), style="bold red" if counts.stale else "bold green"),
-            _percentage(counts.stale_percent),
-            Text(_percentage(counts.refused_percent), style="bold red" if counts.refused else "bold green"),
-            *("-" if p50 is None else f"{p50:.1f}" for p50 in (counts.read_ms_p50, counts.write_ms_p50)),
-            str(counts.failed),
-        )
-    return table
-
-
-def _percentage(percent: float | None) -> str:
-    return "-" if percent is None else f"{percent:.1f} %"
+    return comparison(_paths(results))
 
 
 def _paths(results: Results) -> dict[str, ReadCounts]:

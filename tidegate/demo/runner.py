@@ -18,14 +18,15 @@ from rich.console import Console
 from rich.live import Live
 from rich.logging import RichHandler
 
-from tidegate.demo import display, workload
-from tidegate.demo.counts import ReadCounts, Results
+from tidegate.demo import display, workers
 from tidegate.demo.environment import LAGGING, Environment, StartFailed, start_environment
+from tidegate.demo.results import Results
 from tidegate.runtime.printable_console import PrintableConsole
+from tidegate.workload.counts import ReadCounts
 
 REFRESH_S: Final = 0.2
 LINE_S: Final = 1.0
-FAILURES: Final = (StartFailed, workload.SetupFailed)
+FAILURES: Final = (StartFailed, workers.SetupFailed)
 """The exceptions of `run` if the demo cannot start; the text says why."""
 
 
@@ -79,7 +80,7 @@ async def _play(console: Console, seconds: float | None, lag_ms: int, *, quiet: 
             "sidecar": (environment.nodes, sidecar),
             "routing": (environment.routing_nodes, routing),
         }
-        working = asyncio.create_task(workload.run(paths))
+        working = asyncio.create_task(workers.run(paths))
         showing = asyncio.create_task(_show(console, environment, results, quiet=quiet))
         ending = asyncio.create_task(stopping.wait())
         try:

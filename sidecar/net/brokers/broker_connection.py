@@ -116,6 +116,7 @@ class BrokerConnection(asyncio.Protocol):
 
     Attributes:
         address: where it leads.
+        client_id: that of its requests from now on.
         on_lost: called with the cause when it is closed, by whichever side.
         on_response_begun: called with the size of a response that has arrived in part, once for each.
         on_response_continued: called with the number of bytes whenever more of that response arrives.
@@ -140,7 +141,7 @@ class BrokerConnection(asyncio.Protocol):
         self.session: Session | None = None
         self._frame_bytes_max = frame_bytes_max
         self._frames = FrameReader(frame_bytes_max)
-        self._client_id = client_id
+        self.client_id = client_id
         self._advice = advice
         self._api_versions_version = API_VERSIONS_VERSION
         self._on_delay: Callable[[float, bool], None] | None = None
@@ -317,7 +318,7 @@ class BrokerConnection(asyncio.Protocol):
             api_key=api_key,
             api_version=api_version,
             correlation_id=correlation_id,
-            client_id=self._client_id,
+            client_id=self.client_id,
             consistency_state=state,
         )
         payload = encode_request_header(header) + encode_request(api_key, api_version, body)
@@ -393,7 +394,7 @@ class BrokerConnection(asyncio.Protocol):
 
     def send_api_versions(self, on_response: Callable[[ApiVersions], None]) -> None:
         """The same with a callback, once the version is negotiated."""
-        request = _api_versions_request(self._api_versions_version, self._client_id)
+        request = _api_versions_request(self._api_versions_version, self.client_id)
         self.relay(request, lambda payload: on_response(self._read_api_versions(payload)))
 
     def _read_api_versions(self, payload: bytes) -> ApiVersions:

@@ -4,8 +4,9 @@ import pytest
 
 from tests.support.browser import Browser
 from tests.support.programs import program
-from tidegate.demo.counts import ReadCounts, Results
 from tidegate.demo.environment import start_environment
+from tidegate.demo.results import Results
+from tidegate.workload.counts import ReadCounts
 
 
 @pytest.mark.slow

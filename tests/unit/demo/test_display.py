@@ -7,9 +7,10 @@ import pytest
 from rich.console import Console
 
 from tidegate.demo import display
-from tidegate.demo.changes import ReadResult
-from tidegate.demo.counts import ReadCounts, Results
 from tidegate.demo.display import BAR_CELLS, Snapshot
+from tidegate.demo.results import Results
+from tidegate.workload.changes import ReadResult
+from tidegate.workload.counts import ReadCounts
 
 
 def counts(*, fresh: int, stale: int, refused: int, latency_ms: float = 1.234) -> ReadCounts:

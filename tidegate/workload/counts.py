@@ -1,13 +1,14 @@
-"""The workload's counts for each path, direct and through each sidecar, and the results of the demo."""
+"""The workload's counts for each route."""
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from statistics import median
 from typing import Any, Final, final
 
-from tidegate.demo.changes import ReadResult
+from tidegate.workload.changes import ReadResult
 
 LATENCIES: Final = 5000
 """The median covers this many of the latest reads, or writes."""
@@ -16,7 +17,7 @@ LATENCIES: Final = 5000
 @final
 @dataclass(slots=True, kw_only=True)
 class ReadCounts:
-    """The counts of one path.
+    """The counts of one route.
 
     Attributes:
         reads: successful reads, fresh or stale.
@@ -24,6 +25,7 @@ class ReadCounts:
         uses: requests to the leader of a new partition, served or refused.
         refused: uses whose leader did not know the partition yet.
         failed: requests without a response, or with another error; not included in `reads` or `uses`.
+        write_ms_max: the latency of the slowest successful write.
     """
 
     reads: int = 0
@@ -31,6 +33,7 @@ class ReadCounts:
     uses: int = 0
     refused: int = 0
     failed: int = 0
+    write_ms_max: float = 0.0
     _latencies_ms: deque[float] = field(default_factory=lambda: deque(maxlen=LATENCIES))
     _write_latencies_ms: deque[float] = field(default_factory=lambda: deque(maxlen=LATENCIES))
 
@@ -48,6 +51,12 @@ class ReadCounts:
     def count_write(self, latency_ms: float) -> None:
         """Add a successful write."""
         self._write_latencies_ms.append(latency_ms)
+        self.write_ms_max = max(self.write_ms_max, latency_ms)
+
+    @property
+    def faults(self) -> int:
+        """The reads and uses that met stale metadata."""
+        return self.stale + self.refused
 
     @property
     def write_ms_p50(self) -> float | None:
@@ -70,35 +79,13 @@ class ReadCounts:
         return 100 * self.refused / self.uses if self.uses else None
 
 
-@final
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Results:
-    """The results at one moment.
-
-    Attributes:
-        sidecar: through the main sidecar, which holds writes.
-        routing: through the sidecar without a write barrier.
-        admin: `HOST:PORT` of the main sidecar's admin listener.
-    """
-
-    direct: ReadCounts
-    sidecar: ReadCounts
-    routing: ReadCounts
-    seconds: float
-    lag_ms: int
-    admin: str
-
-    def document(self) -> dict[str, Any]:
-        """Return the JSON object that `--json` prints."""
-        paths = {"direct": self.direct, "sidecar": self.sidecar, "routing": self.routing}
-        return {
-            **{path: _counts(counts) for path, counts in paths.items()},
-            "seconds": round(self.seconds, 1),
-            "lag_ms": self.lag_ms,
-            "read_ms_p50": {path: _rounded(counts.read_ms_p50) for path, counts in paths.items()},
-            "write_ms_p50": {path: _rounded(counts.write_ms_p50) for path, counts in paths.items()},
-            "admin": self.admin,
-        }
+def counts_document(routes: Mapping[str, ReadCounts]) -> dict[str, Any]:
+    """Return the fields of `--json` for these routes, given their names."""
+    return {
+        **{name: _counts(counts) for name, counts in routes.items()},
+        "read_ms_p50": {name: _rounded(counts.read_ms_p50) for name, counts in routes.items()},
+        "write_ms_p50": {name: _rounded(counts.write_ms_p50) for name, counts in routes.items()},
+    }
 
 
 def _counts(counts: ReadCounts) -> dict[str, int]:

@@ -1,17 +1,18 @@
-"""The demo's changes: valid requests, and reads classified as fresh, stale or failed."""
+"""The workload's changes: valid requests, and reads classified as fresh, stale or failed."""
 
 from typing import Any
 
 import pytest
 
 from tidegate.codec import decode_request, encode_request
-from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.demo import changes
-from tidegate.demo.changes import LIFETIME_CYCLES, Change, ReadResult
+from tidegate.codec.registry import known_versions
+from tidegate.workload import changes
+from tidegate.workload.changes import Change, ReadResult
 
 ALL = {
-    "topic created": changes.topic_created("t"),
+    "topic created": changes.topic_created("t", 3, 3),
+    "topic assigned": changes.topic_assigned("t", [1, 2, 3]),
     "topic deleted": changes.topic_deleted("t"),
     "config changed": changes.config_changed("t", "7"),
     "ACL granted": changes.acl_granted("t"),
@@ -24,8 +25,8 @@ def topics(error_code: int) -> dict[str, Any]:
     return {"topics": [{"error_code": error_code}]}
 
 
-def configs(error_code: int, value: str = "7") -> dict[str, Any]:
-    return {"results": [{"error_code": error_code, "configs": [{"value": value}]}]}
+def configs(error_code: int, value: str = "7", name: str = "retention.ms") -> dict[str, Any]:
+    return {"results": [{"error_code": error_code, "configs": [{"name": name, "value": value}]}]}
 
 
 def acls(error_code: int, *resources: str) -> dict[str, Any]:
@@ -43,6 +44,9 @@ def acls(error_code: int, *resources: str) -> dict[str, Any]:
         ("topic deleted", topics(DENIED), ReadResult.FAILED),
         ("config changed", configs(0), ReadResult.FRESH),
         ("config changed", configs(0, "6"), ReadResult.STALE),
+        ("config changed", configs(0, name="segment.ms"), ReadResult.STALE),
+        ("config changed", {"results": [{"error_code": 0, "configs": []}]}, ReadResult.FAILED),
+        ("topic deleted", {"topics": []}, ReadResult.FAILED),
         ("config changed", configs(UNKNOWN), ReadResult.STALE),
         ("config changed", configs(DENIED), ReadResult.FAILED),
         ("ACL granted", acls(0, "t"), ReadResult.FRESH),
@@ -67,44 +71,43 @@ def test_read_result_from_a_response(name: str, response: dict[str, Any], result
     ],
 )
 def test_use_result_from_a_response(code, result):
-    assert changes.use_result({"topics": [{"partitions": [{"error_code": code}]}]}) is result
+    partitions = [{"partition_index": 0, "error_code": 0}, {"partition_index": 1, "error_code": code}]
+    assert changes.use_result({"topics": [{"partitions": partitions}]}, 1) is result
 
 
-def test_each_broker_is_asked_for_the_partition_that_it_leads():
-    change = ALL["topic created"]
+def test_use_asks_for_each_assigned_partition():
+    change = ALL["topic assigned"]
     assignments = change.write.body["topics"][0]["assignments"]
     replicas = {each["partition_index"]: each["broker_ids"] for each in assignments}
-    asked = [use.body["topics"][0]["partitions"][0]["partition_index"] for use in change.uses]
+    asked = [each["partition_index"] for each in change.use.body["topics"][0]["partitions"]]
     assert [replicas[index] for index in asked] == [[1], [2], [3]]
 
 
+def versions_of(request):
+    """Yields the request as a broker decodes it, in each version that the client may choose."""
+    for api_key in filter(None, (request.api_key, request.older_api_key)):
+        for version in known_versions(api_key):
+            if version >= request.version_min:
+                yield version, decode_request(api_key, version, encode_request(api_key, version, request.body))
+
+
 @pytest.mark.parametrize("change", ALL.values(), ids=ALL)
-def test_requests_have_all_fields_of_their_version(change: Change) -> None:
-    for request in (change.write, change.read, *change.uses):
-        encoded = encode_request(request.api_key, request.api_version, request.body)
-        decoded = decode_request(request.api_key, request.api_version, encoded)
-        assert decoded.keys() == request.body.keys()
+def test_every_version_names_the_topic(change: Change) -> None:
+    for request in filter(None, (change.write, change.read, change.use)):
+        known = set()
+        for version, decoded in versions_of(request):
+            assert "'t'" in str(decoded), version
+            known |= decoded.keys()
+        assert request.body.keys() <= known
 
 
-def test_a_cycle_deletes_what_an_earlier_one_created() -> None:
-    first = changes.changes_of_cycle("w", 0)
-    later = changes.changes_of_cycle("w", LIFETIME_CYCLES)
-    assert [change.write.api_key for change in later] == [
-        ApiKey.CREATE_TOPICS,
-        ApiKey.INCREMENTAL_ALTER_CONFIGS,
-        ApiKey.CREATE_ACLS,
-        ApiKey.DELETE_TOPICS,
-        ApiKey.DELETE_ACLS,
-    ]
-    assert [change.write.api_key for change in first] == [change.write.api_key for change in later[:3]]
-    assert first[0].write.body["topics"][0]["name"] == later[3].write.body["topic_names"][0]
-    assert (
-        first[2].write.body["creations"][0]["resource_name"]
-        == later[4].write.body["filters"][0]["resource_name_filter"]
-    )
+def test_no_version_creates_by_accident():
+    assert not any(each["allow_auto_topic_creation"] for _, each in versions_of(changes.metadata("t")))
+    validation = changes.topic_created("t", 3, 3, validate_only=True)
+    assert all(each["validate_only"] for _, each in versions_of(validation.write))
 
 
-def test_error_codes_of_each_write() -> None:
+def test_error_of_each_write() -> None:
     fields = {
         "topic created": "topics",
         "topic deleted": "responses",
@@ -113,4 +116,7 @@ def test_error_codes_of_each_write() -> None:
         "ACL revoked": "filter_results",
     }
     for name, field in fields.items():
-        assert ALL[name].write_errors({field: [{"error_code": 0}, {"error_code": 5}]}) == [0, 5]
+        error = ALL[name].write_error({field: [{"error_code": 0}, {"error_code": 5, "error_message": "later"}]})
+        assert str(error) == "LEADER_NOT_AVAILABLE (later)"
+        assert ALL[name].write_error({field: [{"error_code": 0}]}) is None
+        assert ALL[name].write_error({field: []}) is not None

@@ -1,0 +1,138 @@
+"""A minimal Kafka client: one connection, one request at a time, in the newest version that the broker supports.
+
+Like an unmodified client it sends no ConsistencyState. It does not retry, and does not follow metadata.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final, TypeAlias, final
+
+from tidegate.config.values import HostPort
+from tidegate.sidecar.connections import BrokerConnection, BrokerUnavailable, Login, api_name, connect
+from tidegate.workload.changes import Body, Request
+
+TIMEOUT_S: Final = 10.0
+FRAME_BYTES_MAX: Final = 10 << 20
+
+Connect: TypeAlias = Callable[[HostPort], Awaitable[BrokerConnection]]
+"""Returns a connection that has logged in, or raises `BrokerUnavailable` within a limited time."""
+
+
+class RequestFailed(Exception):
+    """There is no valid response: the connection failed, the request timed out, or the response is malformed."""
+
+
+class NotSupported(RequestFailed):
+    """The request was not sent, because the broker lacks a suitable version of its API."""
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Response:
+    """The body of a response, with the times of `time.monotonic` at which it was requested and received."""
+
+    body: Body
+    sent_s: float
+    received_s: float
+
+    @property
+    def latency_ms(self) -> float:
+        """How long the request took."""
+        return 1000 * (self.received_s - self.sent_s)
+
+
+@final
+class Connection:
+    """A connection to `address`, opened by `open` or the first request, and again after a failure."""
+
+    def __init__(self, address: HostPort, connect: Connect, client_id: str) -> None:
+        self.address = address
+        self._connect = connect
+        self._client_id = client_id
+        self._connection: BrokerConnection | None = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a request would be sent at once."""
+        return self._connection is not None and self._connection.is_open
+
+    async def open(self) -> BrokerConnection:
+        """Opens the connection unless it is open.
+
+        Raises:
+            RequestFailed: it cannot be opened.
+        """
+        if self._connection is None or not self._connection.is_open:
+            try:
+                self._connection = await self._connect(self.address)
+            except BrokerUnavailable as error:
+                raise RequestFailed(f"cannot connect to {self.address}: {error}") from error
+            self._connection.client_id = self._client_id
+        return self._connection
+
+    async def request(self, request: Request) -> Response:
+        """Sends a request and returns its response; not for concurrent use.
+
+        Raises:
+            RequestFailed: there is no valid response.
+        """
+        connection = await self.open()
+        api_key, version = _negotiated(connection, request)
+        sent_s = time.monotonic()
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                body = await connection.call(api_key, version, request.body)
+        except (TimeoutError, BrokerUnavailable) as error:
+            self.close()
+            reason = str(error) or f"no response within {TIMEOUT_S:g} s"
+            raise RequestFailed(f"{api_name(api_key)} to {self.address}: {reason}") from error
+        except BaseException:
+            # If cancelled, the next request would otherwise wait behind this one.
+            self.close()
+            raise
+        return Response(body=body, sent_s=sent_s, received_s=time.monotonic())
+
+    def close(self) -> None:
+        """Closes the connection; the next request opens another."""
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+
+async def ask_all(
+    connections: Mapping[int, Connection], request: Request, node_ids: Iterable[int]
+) -> tuple[dict[int, Response], list[RequestFailed]]:
+    """Sends a request to several brokers at once; returns the responses by node id, and the failures."""
+    responses: dict[int, Response] = {}
+    failures: list[RequestFailed] = []
+
+    async def ask(node_id: int) -> None:
+        try:
+            responses[node_id] = await connections[node_id].request(request)
+        except RequestFailed as error:
+            failures.append(error)
+
+    await asyncio.gather(*map(ask, node_ids))
+    return responses, failures
+
+
+async def connect_on_loopback(address: HostPort, login: Login | None = None) -> BrokerConnection:
+    """The `Connect` for a sidecar or a cluster that this process has started, whose ports have no TLS."""
+    timeout_ms = int(1000 * TIMEOUT_S)
+    return await connect(
+        address.host, address.port, credentials=login, timeout_ms=timeout_ms, frame_bytes_max=FRAME_BYTES_MAX
+    )
+
+
+def _negotiated(connection: BrokerConnection, request: Request) -> tuple[int, int]:
+    """Returns the API and the version to send; raises `NotSupported`."""
+    for api_key in (request.api_key, request.older_api_key):
+        version = None if api_key is None else connection.version(api_key)
+        if api_key is not None and version is not None and version >= request.version_min:
+            return api_key, version
+    versions = f" v{request.version_min} or later" if request.version_min else ""
+    raise NotSupported(f"the broker does not offer {api_name(request.api_key)}{versions}")

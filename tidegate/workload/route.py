@@ -1,0 +1,101 @@
+"""One way to the brokers, directly or through a sidecar. All routes are treated alike: only their addresses differ."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Mapping
+from typing import Final, final
+
+from tidegate.config.values import HostPort
+from tidegate.sidecar.connections import api_name
+from tidegate.workload.changes import Change, ReadResult, Request, use_result
+from tidegate.workload.client import Connect, Connection, Response, ask_all
+from tidegate.workload.counts import ReadCounts
+
+FAILURES_LOGGED: Final = 5
+"""The number of failures that are logged for each route; the rest are only counted."""
+
+log = logging.getLogger("tidegate.workload")
+
+
+@final
+class Route:
+    """Two connections to each broker, and the counts of what was sent on them.
+
+    Attributes:
+        readers: the connections for reads, by node id.
+        writers: the connections for writes and uses. Behind a held read, a use would come too late to fail.
+    """
+
+    def __init__(self, name: str, counts: ReadCounts, connect: Connect, client_id: str) -> None:
+        self.name = name
+        self.counts = counts
+        self.readers: dict[int, Connection] = {}
+        self.writers: dict[int, Connection] = {}
+        self._connect = connect
+        self._client_id = client_id
+
+    def connection_to(self, address: HostPort) -> Connection:
+        """Returns a new connection on this route, which is not open yet."""
+        return Connection(address, self._connect, self._client_id)
+
+    def set_brokers(self, addresses: Mapping[int, HostPort]) -> list[Connection]:
+        """Keeps connections to these brokers only; closes the other connections, and returns them."""
+        dropped = []
+        for connections in (self.readers, self.writers):
+            for node_id, connection in list(connections.items()):
+                if addresses.get(node_id) != connection.address:
+                    connection.close()
+                    dropped.append(connections.pop(node_id))
+            for node_id in addresses.keys() - connections.keys():
+                connections[node_id] = self.connection_to(addresses[node_id])
+        return dropped
+
+    def close(self) -> None:
+        """Closes all connections."""
+        self.set_brokers({})
+
+    async def read(self, change: Change, node_ids: Iterable[int]) -> dict[int, Response]:
+        """Reads a change at several brokers at once; returns the responses by node id, and counts the failures."""
+        return await self._ask(self.readers, change.read, node_ids)
+
+    async def use(self, change: Change, node_ids: Iterable[int]) -> dict[int, Response]:
+        """The same for the use of a change, if the change has one."""
+        return {} if change.use is None else await self._ask(self.writers, change.use, node_ids)
+
+    def count_reads(self, change: Change, responses: Iterable[Response]) -> None:
+        """Counts the responses to `read` as fresh, stale or failed."""
+        for response in responses:
+            result = change.evaluate(response.body)
+            if result is ReadResult.FAILED:
+                self.count_failure(f"{api_name(change.read.api_key)} failed with an error")
+            else:
+                self.counts.count(result, response.latency_ms)
+
+    def count_uses(self, responses: Mapping[int, Response], leaders: Mapping[int, int]) -> None:
+        """Counts the responses to `use`, but for each partition only its leader's: the other brokers must refuse.
+
+        Args:
+            leaders: the node id of each partition's leader, by partition index.
+        """
+        for index, leader in leaders.items():
+            if leader in responses:
+                result = use_result(responses[leader].body, index)
+                if result is ReadResult.FAILED:
+                    self.count_failure("ListOffsets failed with an error")
+                else:
+                    self.counts.count_use(result)
+
+    def count_failure(self, reason: str) -> None:
+        """Counts a request without a response, or with an error that does not mean stale metadata."""
+        self.counts.failed += 1
+        if self.counts.failed <= FAILURES_LOGGED:
+            log.warning("%s: %s", self.name, reason)
+
+    async def _ask(
+        self, connections: Mapping[int, Connection], request: Request, node_ids: Iterable[int]
+    ) -> dict[int, Response]:
+        responses, failures = await ask_all(connections, request, node_ids)
+        for failure in failures:
+            self.count_failure(str(failure))
+        return responses
