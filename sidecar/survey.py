@@ -1,10 +1,11 @@
-"""Surveys a cluster without a running sidecar; the entry point for `tidegate lag`, `wait` and `changes`."""
+"""Surveys a cluster without a running sidecar; the entry point for `tidegate lag`, `wait`, `verify` and `changes`."""
 
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey, overdue_line
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.net.brokers.commands.cluster_client import TIMEOUTS, ClusterClient, Timeouts
@@ -24,6 +25,7 @@ __all__ = [
     "Timeouts",
     "overdue_line",
     "surveying",
+    "verdict_of",
     "wait_caught_up",
 ]
 
@@ -49,3 +51,9 @@ async def surveying(
         yield client
     finally:
         client.close()
+
+
+async def verdict_of(client: ClusterClient, survey: Survey, wait_ms: int) -> list[str]:
+    """Returns the lines that say what a sidecar with this login gets; follows a late broker for up to ``wait_ms``."""
+    survey = await client.conclude(survey)
+    return list(map(one_line, survey.verdict(await client.find_overdue(survey, wait_ms), wait_ms)))

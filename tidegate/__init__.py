@@ -13,7 +13,7 @@ The command is `tidegate` (or ``python -m tidegate``). The packages, each with i
 - `tidegate.backend`: a Kafka cluster for metadata only, in Python: a KRaft quorum, and brokers that lag on demand.
 - `tidegate.codec`: Kafka's wire format and log format.
 - `tidegate.config`: the YAML configuration of both.
-- `tidegate.cli`, `tidegate.demo`: the commands.
+- `tidegate.cli`, `tidegate.demo`, `tidegate.verify`: the commands. The last two share `tidegate.workload`.
 - `tidegate.testing`: pytest fixtures.
 
 In the repository, the first four are folders at the top level, and links here. ARCHITECTURE.md shows how they work

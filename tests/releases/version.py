@@ -97,6 +97,7 @@ class Version:
                 ("wait", "--bootstrap", backend.bootstrap),
                 ("changes", "--controllers", backend.controller, "--since", "0"),
                 ("demo", "--seconds", "1", "--lag-ms", "0"),
+                ("verify", "--bootstrap", backend.bootstrap, "--seconds", "1", "--yes"),
             ):
                 if f"command tidegate {command} takes --json" in facts:
                     with self._started("-m", "tidegate", command, "--json", *arguments) as process:

@@ -17,8 +17,8 @@ from tidegate.sidecar.core.exchanges.events import ProgramEnded
 from tidegate.sidecar.net.clients.sockets import Sockets
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 
-PORTS: Final = 101
-"""For clients, for the admin listener, and for as many brokers as by default."""
+NODE_PORTS: Final = 99
+"""As many as a listener has by default."""
 READY_INTERVAL_S: Final = 0.01
 READY_INTERVAL_S_MAX: Final = 0.1
 """For a wait without a timeout, which may last as long as an outage."""
@@ -45,6 +45,7 @@ async def start(
     attempts: LoginAttempts | None = None,
     *,
     require_guarantee: str | None = None,
+    brokers: int = 0,
 ) -> tuple[App, asyncio.Task[None]]:
     """Returns a sidecar that is ready, and the task that runs it.
 
@@ -53,6 +54,7 @@ async def start(
         attempts: see `App`.
         first_port: that of a sidecar which this one replaces. Its clients are served even if the login is rejected.
         require_guarantee: with a timeout, the sidecar must also reach this guarantee within that time.
+        brokers: how many the cluster has, if that is known. There are ports for twice as many, in case others join.
 
     Raises:
         ConfigError: the configuration or one of its files is invalid.
@@ -60,7 +62,7 @@ async def start(
         ConnectionError: the brokers reject its login; `NotReady` if the time has passed.
         GuaranteeTooLow: the time has passed, and the sidecar is ready with less than the required guarantee.
     """
-    free = _addresses(first_port)
+    free = _addresses(first_port, brokers)
     config = configure(free)  # Only once: its file may be a pipe.
     extra_s = config.cluster.security.sasl.extra_token_wait_s
     for _ in range(TRIES):
@@ -76,7 +78,7 @@ async def start(
                 await _until_ready(app, running, timeout_s + extra_s, require_guarantee, needs_login=first_port is None)
         except StartError as error:
             # Another process took a port between the check and its use.
-            fault, taken, free = error, free, _addresses(first_port)
+            fault, taken, free = error, free, _addresses(first_port, brokers)
             config = with_addresses(config, free, taken)
         else:
             return app, running
@@ -125,9 +127,10 @@ async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Tas
     await running
 
 
-def _addresses(first_port: int | None) -> Addresses:
-    first = first_port or free_ports(PORTS)[0]
-    return Addresses(HostPort(LOOPBACK, first), HostPort(LOOPBACK, first + 1), PortRange(first + 2, first + PORTS - 1))
+def _addresses(first_port: int | None, brokers: int) -> Addresses:
+    count = 2 + max(NODE_PORTS, 2 * brokers)
+    first = first_port or free_ports(count)[0]
+    return Addresses(HostPort(LOOPBACK, first), HostPort(LOOPBACK, first + 1), PortRange(first + 2, first + count - 1))
 
 
 async def _until_listening(app: App, running: asyncio.Task[None]) -> None:

@@ -5,7 +5,7 @@ There is one module per command. It is imported only when the command runs, so t
 Read `group` first. For `tidegate lag`, `group` imports the module `lag`, which takes the `cluster_options`, prints a
 table with `pages`, and ends with one of the `exit_codes`. These modules are no commands either:
 
-    input                 admin_options, config_file, paths, backend_packages
+    input                 admin_options, config_file, paths, backend_packages, sidecar_options
     ending early          interrupts, standard_output
     `run -- COMMAND`      run_command, run_signals
 """

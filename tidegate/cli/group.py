@@ -15,6 +15,7 @@ COMMANDS: Final[Mapping[str, str]] = {
     "run": "Run the sidecar in front of a Kafka cluster.",
     "backend": "Run the Python metadata backend.",
     "demo": "Show stale reads, and how the sidecar prevents them.",
+    "verify": "Count stale reads on your own cluster, with and without a sidecar.",
     "status": "Show the state of a running sidecar.",
     "token": "Pass on to other sidecars what clients have seen.",
     "wait": "Wait until all brokers show the latest metadata.",

@@ -30,6 +30,7 @@ from tidegate.sidecar.survey import (
     Survey,
     overdue_line,
     surveying,
+    verdict_of,
 )
 
 INTERVAL_S: Final = 1.0
@@ -90,9 +91,7 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
         else:
             create_console().print(_page(survey))
             if survey.answered:
-                survey = await client.conclude(survey)
-                verdict = survey.verdict(await client.find_overdue(survey, DEFAULT_WAIT_MS), DEFAULT_WAIT_MS)
-                click.echo("\n".join(["", *map(one_line, verdict)]))
+                click.echo("\n".join(["", *await verdict_of(client, survey, DEFAULT_WAIT_MS)]))
     if not survey.answered:
         click.echo("tidegate lag: no broker responds at its advertised address", err=True)
         return UNREACHABLE

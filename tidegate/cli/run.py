@@ -11,6 +11,7 @@ from tidegate.cli.cluster_options import BOOTSTRAP_NAMES, command_config_option,
 from tidegate.cli.config_file import load_for_server
 from tidegate.cli.guarantee_option import require_guarantee_option
 from tidegate.cli.paths import PATH
+from tidegate.cli.sidecar_options import identity_option, level_option, write_barrier_option
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.runtime.stderr_queue import queued_stderr
@@ -26,17 +27,9 @@ from tidegate.runtime.stderr_queue import queued_stderr
 @click.option("--listen", metavar="HOST:PORT", help="Address for clients.  [default: 127.0.0.1:19092]")
 @click.option("--node-ports", metavar="FIRST-LAST", help="One port for each broker.  [default: 19101-19199]")
 @click.option("--admin", metavar="HOST:PORT", help="Address for metrics and health.  [default: 127.0.0.1:9464]")
-@click.option("--level", metavar="LEVEL", help="Of reads: eventual, session or linearizable.  [default: session]")
-@click.option(
-    "--write-barrier",
-    metavar="BARRIER",
-    help="Who waits for a write: none, visible, effective, on_use or auto.  [default: auto; none at level eventual]",
-)
-@click.option(
-    "--identity",
-    metavar="client|sidecar",
-    help="Who logs in: each client, or the sidecar for all, who then have its permissions.  [default: client]",
-)
+@level_option
+@write_barrier_option
+@identity_option
 @require_guarantee_option
 @map_address_option
 @command_config_option

@@ -97,3 +97,7 @@ def test_schema():
 
 def test_demo():
     assert "stale" in output("demo", "--seconds", "1").lower()
+
+
+def test_verify(backend):
+    assert "none in" in output("verify", "--bootstrap", backend.bootstrap, "--yes", "--seconds", "1")

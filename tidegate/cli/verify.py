@@ -1,0 +1,190 @@
+"""`tidegate verify` counts stale reads on the user's cluster, with and without a sidecar."""
+
+from __future__ import annotations
+
+import json
+import secrets
+import sys
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final
+
+import click
+
+from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
+from tidegate.cli.exit_codes import DONE, NO, UNREACHABLE, USAGE
+from tidegate.cli.pages import create_console
+from tidegate.cli.sidecar_options import identity_option, level_option, write_barrier_option
+from tidegate.config.load import from_arguments
+from tidegate.runtime.stderr_queue import queued_stderr
+from tidegate.sidecar import descriptors
+from tidegate.sidecar.app import StartError
+from tidegate.verify import report, runner
+from tidegate.verify.findings import Findings
+from tidegate.verify.own_topics import CLEAN_UP_S
+from tidegate.waiting import TOPIC_NAME
+
+SECONDS_MAX: Final = 86_400
+PREFIX_LENGTH_MAX: Final = 200
+_RANDOM_BYTES: Final = 6
+
+
+def _check_prefix(ctx: click.Context, param: click.Parameter, prefix: str) -> str:
+    if len(prefix) > PREFIX_LENGTH_MAX or not TOPIC_NAME.fullmatch(prefix):
+        raise click.BadParameter(f"must be 1 to {PREFIX_LENGTH_MAX} letters, digits, dots, underscores and hyphens")
+    return prefix
+
+
+def _check_seconds(ctx: click.Context, param: click.Parameter, seconds: float) -> float:
+    # Unlike click's range, this comparison refuses `nan`.
+    if not 1 <= seconds <= SECONDS_MAX:
+        raise click.BadParameter(f"must be from 1 to {SECONDS_MAX}")
+    return seconds
+
+
+@click.command()
+@bootstrap_option
+@click.option(
+    "--seconds", default=30.0, callback=_check_seconds, metavar="N", help="How long to measure.  [default: 30]"
+)
+@click.option(
+    "--prefix",
+    default="tidegate-verify-",
+    show_default=True,
+    callback=_check_prefix,
+    help="What the topics' names begin with; a random part and a number follow.",
+)
+@click.option("--yes", is_flag=True, help="Do not ask before writing; needed without a terminal.")
+@click.option(
+    "--json", "as_json", is_flag=True, help="Print one JSON object at the end, and everything else to standard error."
+)
+@level_option
+@write_barrier_option
+@identity_option
+@map_address_option
+@command_config_option
+@click.pass_context
+def verify(
+    ctx: click.Context,
+    servers: Servers | None,
+    seconds: float,
+    prefix: str,
+    yes: bool,
+    as_json: bool,
+    level: str | None,
+    write_barrier: str | None,
+    identity: str | None,
+    address_map: tuple[str, ...],
+    command_config: str | None,
+) -> None:
+    """Count stale reads on your own cluster, with and without a sidecar.
+
+    Starts a sidecar on free loopback ports. Directly and through that sidecar, it creates empty
+    topics, changes their retention.ms and deletes them. As soon as a change is acknowledged, it reads
+    the change at every live broker, and uses a new topic at its leaders.
+
+    It asks before it writes, touches only topics whose names it has made up, and deletes them also
+    after Ctrl-C or SIGTERM. The login needs Create, Delete and AlterConfigs on the prefix, and the
+    sidecar Describe on the cluster.
+
+    The exit code is 1 if a read or use through the sidecar was stale. It is 3 if the cluster refuses
+    the run, nothing was measured, or a topic may be left.
+
+    \b
+    Example:
+      tidegate verify --bootstrap 127.0.0.1:9092
+      tidegate verify --command-config client.properties --seconds 600 --yes --json
+    """
+    descriptors.occupy_closed_streams()
+    config = from_arguments(
+        bootstrap=",".join(map(str, servers)) if servers else None,
+        command_config=command_config,
+        level=level,
+        write_barrier=write_barrier,
+        identity=identity,
+        address_map=address_map,
+    )
+    findings = runner.find_cluster(config.cluster)
+    if findings.error is None:
+        stem = f"{prefix}{secrets.token_hex(_RANDOM_BYTES)}-"
+        click.echo(report.plan(config.cluster, findings, stem, seconds), err=True)
+        if not yes and not _is_confirmed():
+            ctx.exit(USAGE)
+        command = partial(report.deletion_command, config.cluster, command_config)
+        progress = _Progress(to_stderr=as_json)
+        with queued_stderr():
+            try:
+                runner.Run(config, findings, stem, progress.show, partial(_say_delay, command)).run(seconds)
+            except StartError as error:
+                _say(f"the sidecar cannot start: {error}")
+                ctx.exit(USAGE)
+            finally:
+                _say_left(findings, command)
+        if progress.exit is not None:
+            raise progress.exit
+        if findings.direct.reads:
+            findings.verdict = runner.find_verdict(config.cluster)
+        if findings.error is None and not findings.has_measured:
+            findings.error = "nothing was measured" + (" through the sidecar" if findings.direct.reads else "")
+    _print(findings, as_json=as_json)
+    if findings.sidecar.faults:
+        ctx.exit(NO)
+    ctx.exit(UNREACHABLE if findings.error or findings.left else DONE)
+
+
+class _Progress:
+    """Prints the lines of progress. A closed output must not end the process before the topics are deleted."""
+
+    def __init__(self, *, to_stderr: bool) -> None:
+        self.exit: SystemExit | None = None
+        self._to_stderr = to_stderr
+
+    def show(self, line: str) -> bool:
+        try:
+            click.echo(line, err=self._to_stderr)
+        except SystemExit as lost:
+            self.exit = lost
+        return self.exit is None
+
+
+def _is_confirmed() -> bool:
+    if sys.stdin is None or not sys.stdin.isatty():
+        _say("nothing was written: there is no terminal to ask at; add --yes to go ahead")
+        return False
+    click.echo("Go ahead? [y/N] ", nl=False, err=True)
+    if sys.stdin.readline().strip().lower() in ("y", "yes"):
+        return True
+    _say("nothing was written")
+    return False
+
+
+def _print(findings: Findings, *, as_json: bool) -> None:
+    if as_json:
+        click.echo(json.dumps(findings.document()))
+        for reason in findings.reasons:
+            _say(f"stale through the sidecar: {reason}")
+    elif findings.direct.reads:
+        console = create_console()
+        for part in report.results(findings):
+            click.echo()
+            (click.echo if isinstance(part, str) else console.print)(part)
+    for line in (findings.error or "").splitlines():
+        _say(line)
+
+
+def _say(text: str) -> None:
+    click.echo(f"tidegate verify: {text}", err=True)
+
+
+def _say_delay(command: Callable[[Iterable[str]], str], names: Iterable[str]) -> None:
+    # The command is printed now, because the process may be killed before the retries end.
+    _say(f"a deletion is not confirmed yet; trying for up to {CLEAN_UP_S:g} s, or until Ctrl-C. To delete by hand:")
+    click.echo(f"  {command(names)}", err=True)
+
+
+def _say_left(findings: Findings, command: Callable[[Iterable[str]], str]) -> None:
+    for name, reason in findings.left.items():
+        _say(f"could not delete {name}: {reason}")
+    if findings.left:
+        _say("to delete what is left:")
+        click.echo(f"  {command(findings.left)}", err=True)

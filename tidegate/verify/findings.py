@@ -1,0 +1,102 @@
+"""What one run has measured, and what stood in its way."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict, deque
+from dataclasses import dataclass, field
+from statistics import median_high
+from typing import Any, Final, final
+
+from tidegate.workload.counts import LATENCIES, ReadCounts, counts_document
+
+FOLLOW_S: Final = 5.0
+"""How long a broker that lacks a direct change is asked again."""
+REASONS_MAX: Final = 5
+
+
+@final
+@dataclass(slots=True, kw_only=True)
+class Delays:
+    """How long after their acknowledgement one broker showed the direct changes; infinity: not within `FOLLOW_S`."""
+
+    changes: int = 0
+    slowest_ms: float = 0.0
+    latest_ms: deque[float] = field(default_factory=lambda: deque(maxlen=LATENCIES))
+
+    @property
+    def median_ms(self) -> float:
+        """The median of the latest changes."""
+        return median_high(self.latest_ms)
+
+
+@final
+@dataclass(slots=True, kw_only=True)
+class Findings:
+    """The results so far.
+
+    Attributes:
+        node_ids: the brokers that were live at the start.
+        sidecar_log: the sidecar's latest warnings.
+        reasons: why a read or use through the sidecar was stale.
+        warnings: what was left out, or done differently than planned.
+        error: why the run has ended early.
+        left: the topics that may still exist, each with the reason.
+        verdict: the lines of `tidegate lag`.
+    """
+
+    cluster_id: str | None = None
+    node_ids: tuple[int, ...] = ()
+    seconds: float = 0.0
+    direct: ReadCounts = field(default_factory=ReadCounts)
+    sidecar: ReadCounts = field(default_factory=ReadCounts)
+    delays: defaultdict[int, Delays] = field(default_factory=lambda: defaultdict(Delays))
+    sidecar_log: deque[str] = field(default_factory=lambda: deque(maxlen=REASONS_MAX))
+    reasons: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    error: str | None = None
+    left: dict[str, str] = field(default_factory=dict)
+    verdict: list[str] = field(default_factory=list)
+
+    @property
+    def has_measured(self) -> bool:
+        """Whether reads were judged on both routes."""
+        return bool(self.direct.reads and self.sidecar.reads)
+
+    @property
+    def delays_by_broker(self) -> dict[int, Delays | None]:
+        """In the order of the node ids; None for a broker at which no change was measured."""
+        return {node_id: self.delays.get(node_id) for node_id in sorted({*self.node_ids, *self.delays})}
+
+    def count_delay(self, node_id: int, delay_ms: float) -> None:
+        """Adds a direct change that a broker has shown after this time."""
+        delays = self.delays[node_id]
+        delays.changes += 1
+        delays.slowest_ms = max(delays.slowest_ms, delay_ms)
+        delays.latest_ms.append(delay_ms)
+
+    def note_stale_at_sidecar(self) -> None:
+        """Keeps the warnings that precede the first stale result, because later warnings may have other causes."""
+        if not self.reasons:
+            self.reasons = list(self.sidecar_log)
+
+    def document(self) -> dict[str, Any]:
+        """Returns the JSON object that `--json` prints."""
+        return {
+            **counts_document({"direct": self.direct, "sidecar": self.sidecar}),
+            "seconds": round(self.seconds, 1),
+            "cluster_id": self.cluster_id,
+            "brokers": [_broker(node_id, delays) for node_id, delays in self.delays_by_broker.items()],
+            "verdict": self.verdict,
+            "reasons": self.reasons,
+            "warnings": self.warnings,
+            "error": self.error,
+            "left_topics": list(self.left),
+        }
+
+
+def _broker(node_id: int, delays: Delays | None) -> dict[str, Any]:
+    times_ms = (math.inf, math.inf) if delays is None else (delays.median_ms, delays.slowest_ms)
+    median_ms, slowest_ms = (round(ms, 1) if ms < math.inf else None for ms in times_ms)
+    changes = 0 if delays is None else delays.changes
+    return {"node_id": node_id, "changes": changes, "shown_ms_p50": median_ms, "shown_ms_max": slowest_ms}

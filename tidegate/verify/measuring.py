@@ -1,0 +1,224 @@
+"""Creates a topic, changes its config and deletes it, on each route in turn; reads each change at every live broker.
+
+Only one change is under way at a time. On Kafka 3.9 a broker gets a record sooner if another record follows, so the
+writes of one route would otherwise shorten the delays and the waits of the other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Callable, Sequence
+from typing import Final, final
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.connections import api_name
+from tidegate.verify import preflight
+from tidegate.verify.brokers import Brokers
+from tidegate.verify.findings import FOLLOW_S, Findings
+from tidegate.verify.own_topics import REFUSALS, OwnTopics
+from tidegate.workload.changes import (
+    DEFAULT_REPLICAS,
+    Body,
+    Change,
+    ReadResult,
+    WriteError,
+    config_changed,
+    topic_created,
+    topic_deleted,
+)
+from tidegate.workload.client import Connection, RequestFailed, Response
+from tidegate.workload.route import Route
+
+RETENTION_MS: Final = str(23 * 3_600_000)
+"""Whole hours, in case a service rounds the value, and unlikely to be a cluster's default."""
+POLL_S_MIN: Final = 0.005
+POLL_S_MAX: Final = 0.1
+_POLL_SHARE: Final = 0.2
+"""A broker that lacks a change is asked again after this share of the time since the acknowledgement."""
+
+log = logging.getLogger("tidegate.verify")
+
+
+@final
+class Measuring:
+    """The changes of one run.
+
+    Args:
+        takes_default: the cluster refuses the number of replicas that `preflight.spread` asks for.
+        on_progress: called after each topic.
+    """
+
+    def __init__(
+        self,
+        brokers: Brokers,
+        topics: OwnTopics,
+        findings: Findings,
+        on_progress: Callable[[], None],
+        *,
+        takes_default: bool,
+    ) -> None:
+        self._brokers = brokers
+        self._topics = topics
+        self._findings = findings
+        self._on_progress = on_progress
+        self._takes_default = takes_default
+        self._changes_configs = True
+        self._has_seen_config = False
+        # The brokers that have not shown a change of the present topic in time.
+        self._behind: set[int] = set()
+
+    async def run(self, seconds: float) -> None:
+        """Returns when the time has passed, but not before each route has had one topic.
+
+        Raises:
+            Refused: the cluster refuses to create or delete a topic.
+        """
+        deadline_s = time.monotonic() + seconds
+        await self._round()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(deadline_s - time.monotonic()):
+                while time.monotonic() < deadline_s:
+                    await self._round()
+
+    async def _round(self) -> None:
+        for route in (self._brokers.direct, self._brokers.sidecar):
+            await self._topics.delete_remaining()
+            self._topics.ensure_deletable()
+            if self._topics.has_room:
+                await self._try_topic(route, self._topics.new_name())
+            self._on_progress()
+
+    async def _try_topic(self, route: Route, name: str) -> None:
+        self._behind = set()
+        if not await self._create(route, name):
+            return
+        if self._changes_configs:
+            error = await self._try(route, name, config_changed(name, RETENTION_MS))
+            if error is not None and error.code in REFUSALS:
+                self._stop_changing_configs(f"the cluster refuses to change a topic's config: {error}")
+        await self._try(route, name, topic_deleted(name))
+
+    async def _create(self, route: Route, name: str) -> bool:
+        count = preflight.spread(self._brokers)
+        replicas = DEFAULT_REPLICAS if self._takes_default else count
+        error = await self._try(route, name, topic_created(name, count, replicas))
+        if error is not None and error.code == ErrorCode.POLICY_VIOLATION and replicas != DEFAULT_REPLICAS:
+            # A policy may ask for more replicas than brokers are live during a restart.
+            replicas = DEFAULT_REPLICAS
+            error = await self._try(route, name, topic_created(name, count, replicas))
+        if error is not None and error.code in REFUSALS:
+            raise preflight.creation_refused(name, error)
+        return error is None
+
+    def _stop_changing_configs(self, reason: str) -> None:
+        self._changes_configs = False
+        self._warn(f"configs were not measured, because {reason}")
+
+    def _warn(self, text: str) -> None:
+        if text not in self._findings.warnings:
+            self._findings.warnings.append(text)
+            log.warning("%s", text)
+
+    async def _try(self, route: Route, name: str, change: Change) -> WriteError | None:
+        """Makes one change, and counts its reads and uses; returns the write's error."""
+        brokers = self._brokers
+        if route is not brokers.direct:
+            await brokers.connect(brokers.direct)
+        live_before = await brokers.connect(route)
+        written = await self._topics.write(route, name, change)
+        if isinstance(written, WriteError):
+            if written.code not in REFUSALS:
+                route.count_failure(f"{api_name(change.write.api_key)} failed with {written}")
+            await brokers.review()
+            return written
+        await self._judge(route, name, change, written, live_before)
+        return None
+
+    async def _judge(self, route: Route, name: str, change: Change, written: Response, live_before: list[int]) -> None:
+        """Reads and uses an acknowledged change at once; counts the results of the brokers that are still live."""
+        brokers = self._brokers
+        # A broker that lacks a topic would seem to show the topic's deletion at once.
+        followed = set(live_before) - self._behind if route is brokers.direct else set()
+        reads: dict[int, Response] = {}
+        delays_s: dict[int, float] = {}
+
+        async def read(node_id: int) -> None:
+            reads.update(await route.read(change, [node_id]))
+            if node_id in followed and node_id in reads:
+                delay_s = await _follow(route.readers[node_id], change, reads[node_id], written.received_s)
+                if delay_s is not None:
+                    delays_s[node_id] = delay_s
+
+        uses, _ = await asyncio.gather(route.use(change, live_before), asyncio.gather(*map(read, live_before)))
+        self._behind |= {node_id for node_id, delay_s in delays_s.items() if delay_s > FOLLOW_S}
+        leaders = await self._review(name, change)
+        if followed and change.read.api_key == ApiKey.DESCRIBE_CONFIGS:
+            self._has_seen_config |= not self._behind.issuperset(delays_s)
+            if not self._has_seen_config:
+                # Brokers that have just shown the topic are not late: the cluster ignores or hides the config.
+                self._stop_changing_configs("the cluster accepts a topic's new retention.ms, but no broker shows it")
+                return
+        faults_before = route.counts.faults
+        route.counts.count_write(written.latency_ms)
+        route.count_reads(change, (reads[node_id] for node_id in brokers.live & reads.keys()))
+        route.count_uses({node_id: uses[node_id] for node_id in brokers.live & uses.keys()}, leaders)
+        for node_id in brokers.live & delays_s.keys():
+            self._findings.count_delay(node_id, 1000 * delays_s[node_id])
+        if route is brokers.sidecar and route.counts.faults > faults_before:
+            self._findings.note_stale_at_sidecar()
+
+    async def _review(self, name: str, change: Change) -> dict[int, int]:
+        """Finds out which brokers are still live; for a new topic, returns the first leaders by partition index."""
+        if change.use is None:
+            await self._brokers.review()
+            return {}
+        deadline_s = time.monotonic() + FOLLOW_S
+        while not (partitions := _partitions(await self._brokers.review(name))) and time.monotonic() < deadline_s:  # noqa: ASYNC110 - it polls
+            await asyncio.sleep(POLL_S_MAX)
+        has_default = change.write.body["topics"][0]["replication_factor"] == DEFAULT_REPLICAS
+        if has_default and any(len(each["replica_nodes"]) == 1 for each in partitions):
+            self._warn("topics have the cluster's default of 1 replica, so a restart shows offline partitions")
+        return first_leaders(partitions)
+
+
+def first_leaders(partitions: Sequence[Body]) -> dict[int, int]:
+    """Returns the leaders that have led since the creation, by partition index; a later leader may rightly refuse.
+
+    Args:
+        partitions: from the Metadata responses of several brokers.
+    """
+
+    def has_first_leader(partition: Body) -> bool:
+        epoch = partition.get("leader_epoch", -1)
+        # Metadata has no epochs before v7. The first leader is the preferred replica.
+        return epoch == 0 or (epoch < 0 and [partition["leader_id"]] == list(partition["replica_nodes"][:1]))
+
+    moved = {each["partition_index"] for each in partitions if not has_first_leader(each)}
+    return {each["partition_index"]: each["leader_id"] for each in partitions if each["partition_index"] not in moved}
+
+
+def _partitions(responses: Sequence[Body]) -> list[Body]:
+    return [partition for response in responses for topic in response["topics"] for partition in topic["partitions"]]
+
+
+async def _follow(reader: Connection, change: Change, first: Response, acknowledged_s: float) -> float | None:
+    """Returns how long a broker took to show an acknowledged change: infinity after `FOLLOW_S`, None at an error."""
+    stale_s = None
+    response = first
+    while (result := change.evaluate(response.body)) is ReadResult.STALE:
+        stale_s = response.sent_s - acknowledged_s
+        if stale_s > FOLLOW_S:
+            return float("inf")
+        await asyncio.sleep(min(max(_POLL_SHARE * stale_s, POLL_S_MIN), POLL_S_MAX))
+        try:
+            response = await reader.request(change.read)
+        except RequestFailed:
+            return None
+    if result is ReadResult.FAILED:
+        return None
+    # The change has arrived between the last two reads.
+    return 0.0 if stale_s is None else min((stale_s + response.sent_s - acknowledged_s) / 2, FOLLOW_S)

@@ -1,0 +1,195 @@
+"""The topics of one run: makes up their names, sends every write, and deletes whatever may exist.
+
+A topic may exist from the moment before its creation is sent. That ends when a deletion is acknowledged, or when a
+deletion finds no topic although no creation can be under way any more.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final, final
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.verify.brokers import Brokers
+from tidegate.workload.changes import Change, WriteError, topic_deleted
+from tidegate.workload.client import NotSupported, RequestFailed, Response
+from tidegate.workload.route import Route
+
+TOPICS_MAX: Final = 6
+WRITE_INTERVAL_S: Final = 0.2
+CREATION_S_MAX: Final = 60.0
+"""How long a creation without a response may still take effect: a broker retries it at the controller for so long."""
+CLEAN_UP_S: Final = CREATION_S_MAX + 5
+RETRY_S: Final = 1.0
+REFUSALS: Final = frozenset(
+    {
+        ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+        ErrorCode.INVALID_CONFIG,
+        ErrorCode.INVALID_PARTITIONS,
+        ErrorCode.INVALID_REQUEST,
+        ErrorCode.INVALID_TOPIC_EXCEPTION,
+        ErrorCode.POLICY_VIOLATION,
+        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode.TOPIC_DELETION_DISABLED,
+        ErrorCode.UNSUPPORTED_VERSION,
+    }
+)
+"""The errors that another attempt would get too."""
+_WITHOUT_EFFECT: Final = REFUSALS | {ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.THROTTLING_QUOTA_EXCEEDED}
+
+
+class Refused(Exception):
+    """The run cannot go on; the text names the cause."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Topic:
+    """A topic that may exist.
+
+    Attributes:
+        settled_s: from this time on, a deletion that finds no topic proves that there is none.
+        is_created: the creation was acknowledged.
+        error: that of the last deletion.
+    """
+
+    settled_s: float = 0.0
+    is_created: bool = False
+    error: WriteError | None = None
+
+    @property
+    def is_undeletable(self) -> bool:
+        return self.error is not None and self.error.code in REFUSALS
+
+
+@final
+class OwnTopics:
+    """The topics whose names begin with `stem`, which has a random part and so belongs to this run alone.
+
+    Attributes:
+        may_delete: the cluster has said, or shown, that this login can delete these topics.
+    """
+
+    def __init__(self, stem: str, brokers: Brokers) -> None:
+        self.may_delete = False
+        self._names = (f"{stem}{number}" for number in itertools.count())
+        self._brokers = brokers
+        self._topics: dict[str, _Topic] = {}
+        self._writing: asyncio.Task[Response | WriteError] | None = None
+        self._next_write_s = 0.0
+
+    @property
+    def has_room(self) -> bool:
+        """Whether another topic may be created."""
+        return len(self._topics) < (TOPICS_MAX if self.may_delete else 1)
+
+    @property
+    def left(self) -> dict[str, str]:
+        """The topics that may exist, each with the reason why no deletion has succeeded."""
+        return {name: _why_left(topic) for name, topic in self._topics.items()}
+
+    def new_name(self) -> str:
+        """Returns a name that no topic has had."""
+        return next(self._names)
+
+    async def write(self, route: Route, name: str, change: Change) -> Response | WriteError:
+        """Sends a write about the topic `name`; returns its acknowledgement, or why there is none."""
+        await asyncio.sleep(self._next_write_s - time.monotonic())
+        self._next_write_s = time.monotonic() + WRITE_INTERVAL_S
+        # An interrupted run still awaits the response, or the final deletion could overtake a creation.
+        self._writing = asyncio.create_task(self._send(route, name, change))
+        return await asyncio.shield(self._writing)
+
+    async def delete_remaining(self) -> None:
+        """Tries once to delete each topic that may exist, directly."""
+        for name in list(self._topics):
+            await self._brokers.review()
+            await self._brokers.connect(self._brokers.direct)
+            await self.write(self._brokers.direct, name, topic_deleted(name))
+
+    def ensure_deletable(self) -> None:
+        """Raises `Refused` if the cluster has refused to delete a topic that may exist."""
+        for topic in self._topics.values():
+            if topic.is_undeletable:
+                raise Refused(f"the cluster refuses to delete topics: {topic.error}")
+
+    async def clean_up(self, on_delay: Callable[[Sequence[str]], None], impatient: asyncio.Event) -> None:
+        """Deletes all topics that may exist, and retries for up to `CLEAN_UP_S`; see `left` for the result.
+
+        Args:
+            on_delay: gets the remaining names if the first attempt has failed.
+            impatient: ends the retries, but not the first attempt.
+        """
+        if self._writing is not None:
+            await asyncio.wait([self._writing])
+        deadline_s = time.monotonic() + CLEAN_UP_S
+        await self.delete_remaining()
+        if self._may_retry:
+            on_delay(list(self._topics))
+        while self._may_retry and time.monotonic() < deadline_s:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(impatient.wait(), RETRY_S)
+            if impatient.is_set():
+                return
+            await self.delete_remaining()
+
+    @property
+    def _may_retry(self) -> bool:
+        return not all(topic.is_undeletable for topic in self._topics.values())
+
+    async def _send(self, route: Route, name: str, change: Change) -> Response | WriteError:
+        connection = self._brokers.writer(route)
+        if connection is None:
+            return WriteError(ErrorCode.NETWORK_EXCEPTION, "no broker is connected")
+        sent_s = time.monotonic()
+        is_creation = change.write.api_key == ApiKey.CREATE_TOPICS
+        if is_creation:
+            # Also for a mere validation, in case a service ignores `validate_only`.
+            self._topics[name] = _Topic(settled_s=sent_s + CREATION_S_MAX)
+        result: Response | WriteError
+        try:
+            response = await connection.request(change.write)
+            result = change.write_error(response.body) or response
+        except NotSupported as failure:
+            result = WriteError(ErrorCode.UNSUPPORTED_VERSION, str(failure))
+        except RequestFailed as failure:
+            result = WriteError(ErrorCode.NETWORK_EXCEPTION, str(failure))
+        error = result if isinstance(result, WriteError) else None
+        if is_creation:
+            self._record_creation(self._topics[name], error, validate_only=change.write.body["validate_only"])
+        elif change.write.api_key == ApiKey.DELETE_TOPICS and name in self._topics:
+            self._record_deletion(name, error, sent_s)
+        return result
+
+    def _record_creation(self, topic: _Topic, error: WriteError | None, *, validate_only: bool) -> None:
+        if validate_only or (error is not None and error.code in _WITHOUT_EFFECT):
+            topic.settled_s = 0.0
+        elif error is None:
+            # The topic stays unsettled, because a service that is late may not find the topic yet.
+            topic.is_created = True
+
+    def _record_deletion(self, name: str, error: WriteError | None, sent_s: float) -> None:
+        topic = self._topics[name]
+        topic.error = error
+        if error is None:
+            self.may_delete |= topic.is_created
+            del self._topics[name]
+        elif error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            if sent_s >= topic.settled_s:
+                del self._topics[name]
+        elif topic.is_created:
+            # This deletion may have taken effect, and then the next one finds no topic.
+            topic.settled_s = 0.0
+
+
+def _why_left(topic: _Topic) -> str:
+    if topic.error is None:
+        return "no broker could be reached"
+    if topic.error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        return "it does not exist now, but its creation may still take effect"
+    return str(topic.error)

@@ -1,0 +1,148 @@
+"""The texts of `tidegate verify`. They claim no more than was measured."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Iterable
+from typing import Final
+
+from rich.console import RenderableType
+from rich.table import Table
+
+from tidegate.config.sidecar import Cluster, Consistency
+from tidegate.verify.findings import FOLLOW_S, Findings
+from tidegate.verify.own_topics import TOPICS_MAX, WRITE_INTERVAL_S
+from tidegate.verify.preflight import SPREAD_MAX
+from tidegate.workload.counts import ReadCounts
+from tidegate.workload.table import comparison
+
+_LEGEND: Final = (
+    "Refused: uses of a new topic at its leaders. Failed: all other errors. Times are medians.\n"
+    "Every broker was asked right at the acknowledgement, so real clients meet fewer stale reads."
+)
+
+
+def plan(cluster: Cluster, findings: Findings, stem: str, seconds: float) -> str:
+    """Returns what will be written, and where."""
+    which = "the cluster" if findings.cluster_id is None else f"cluster {findings.cluster_id}"
+    brokers = "1 live broker" if len(findings.node_ids) == 1 else f"{len(findings.node_ids)} live brokers"
+    return (
+        f"This writes to {which} at {_servers(cluster)}, which has {brokers}.\n"
+        f"For {seconds:g} s, it creates topics named {stem}NUMBER, changes their retention.ms, and deletes them.\n"
+        f"It makes up to {1 / WRITE_INTERVAL_S:g} changes a second. At most {TOPICS_MAX} topics exist at a time, "
+        f"each with up to {SPREAD_MAX} partitions. Nothing else is written.\n"
+        "Consumers that subscribe with a matching pattern will notice these topics, and may rebalance.\n"
+        "MirrorMaker may copy the topics to its target cluster, where they stay."
+    )
+
+
+def progress(findings: Findings) -> str:
+    """Returns one line with the counts so far."""
+    direct = findings.direct
+    sidecar = findings.sidecar
+    return (
+        f"{findings.seconds:3.0f} s  stale reads: {direct.stale} of {direct.reads} directly, "
+        f"{sidecar.stale} of {sidecar.reads} through the sidecar"
+    )
+
+
+def results(findings: Findings) -> list[RenderableType]:
+    """Returns the tables and paragraphs of a run that has measured something."""
+    parts: list[RenderableType] = [
+        comparison({"direct": findings.direct, "through the sidecar": findings.sidecar}),
+        _LEGEND,
+        _delays(findings),
+        "\n".join(_summary(findings)),
+        "\n".join(findings.verdict),
+        f"Next: {next_step(findings)}",
+    ]
+    return [part for part in parts if part]
+
+
+def next_step(findings: Findings) -> str:
+    """Returns one sentence that says what to do."""
+    direct = findings.direct
+    sidecar = findings.sidecar
+    if sidecar.faults:
+        return "remove the reason above, and run this again before you rely on the sidecar here."
+    if findings.error is not None or not findings.has_measured:
+        return "run this again in full, because too little was measured to decide."
+    if sidecar.failed > direct.failed:
+        return "find out from the warnings why more requests failed through the sidecar, before you rely on it here."
+    if direct.faults:
+        return (
+            "if your programs use a change right after making it, give them a sidecar "
+            "(`tidegate run` with these options), or put `tidegate wait` after the change."
+        )
+    return "before you decide that you need no sidecar, run this under load, or with --seconds across a restart."
+
+
+def reasons_in_settings(consistency: Consistency) -> list[str]:
+    """Returns the settings with which a sidecar promises less than `verify` checks."""
+    reasons = []
+    if consistency.level == "eventual":
+        reasons.append("--level eventual lets any broker answer a read")
+    if consistency.write_barrier == "none":
+        reasons.append("--write-barrier none lets a write return before the brokers have it")
+    elif consistency.write_barrier == "visible":
+        reasons.append("--write-barrier visible lets a write return before leaders serve a new topic")
+    return reasons
+
+
+def deletion_command(cluster: Cluster, command_config: str | None, names: Iterable[str]) -> str:
+    """Returns the command of Kafka's that deletes these topics."""
+    words = ["kafka-topics.sh", "--bootstrap-server", _servers(cluster)]
+    if cluster.security.protocol != "PLAINTEXT":
+        # Kafka's tools read none of the other formats that --command-config takes.
+        is_readable = command_config is not None and command_config.endswith(".properties")
+        words += ["--command-config", command_config if command_config and is_readable else "admin.properties"]
+    # The tool takes a regular expression, in which a dot would match any character.
+    pattern = "|".join(name.replace(".", r"\.") for name in names)
+    return shlex.join([*words, "--delete", "--if-exists", "--topic", pattern])
+
+
+def _servers(cluster: Cluster) -> str:
+    return ",".join(map(str, cluster.bootstrap_servers))
+
+
+def _delays(findings: Findings) -> Table:
+    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
+    for name in ("broker", "direct changes", "shown after: median ms", "slowest ms"):
+        table.add_column(name, justify="right")
+    for node_id, delays in findings.delays_by_broker.items():
+        if delays is None:
+            table.add_row(str(node_id), "0", "-", "-")
+        else:
+            table.add_row(str(node_id), str(delays.changes), _delay(delays.median_ms), _delay(delays.slowest_ms))
+    return table
+
+
+def _delay(delay_ms: float) -> str:
+    return f"{delay_ms:.0f}" if delay_ms < math.inf else f"over {1000 * FOLLOW_S:.0f}"
+
+
+def _summary(findings: Findings) -> list[str]:
+    direct = findings.direct
+    sidecar = findings.sidecar
+    lines = [f"Directly, {_faults(direct)}.", f"Through the sidecar, {_faults(sidecar)}."]
+    lines += (f"  Reason: {reason}" for reason in findings.reasons)
+    if direct.write_ms_p50 is not None and sidecar.write_ms_p50 is not None:
+        lines.append(
+            f"The cost: a write took {sidecar.write_ms_p50:.0f} ms through the sidecar, and "
+            f"{direct.write_ms_p50:.0f} ms directly. The slowest took {sidecar.write_ms_max:.0f} ms "
+            f"and {direct.write_ms_max:.0f} ms."
+        )
+    return [*lines, *(f"Warning: {warning}." for warning in findings.warnings)]
+
+
+def _faults(counts: ReadCounts) -> str:
+    return (
+        f"stale: {_share(counts.stale, counts.reads, 'reads')}; refused: {_share(counts.refused, counts.uses, 'uses')}"
+    )
+
+
+def _share(faults: int, total: int, noun: str) -> str:
+    if not total:
+        return f"no {noun} were measured"
+    return f"{faults} of {total} {noun}" if faults else f"none in {total} {noun}"

@@ -1,0 +1,201 @@
+"""Runs `tidegate verify`: starts a sidecar in this process, measures, and deletes the topics however that ends."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import Final, final
+
+import uvloop
+
+from tidegate.child_sidecar import START_TIMEOUT_S
+from tidegate.child_sidecar.starting import start, with_addresses
+from tidegate.config.sidecar import Cluster, Consistency, SidecarConfig
+from tidegate.sidecar import descriptors, logs
+from tidegate.sidecar.survey import ClusterClient, ClusterUnreachable, surveying, verdict_of
+from tidegate.verify import preflight, report
+from tidegate.verify.brokers import Brokers
+from tidegate.verify.findings import Findings
+from tidegate.verify.measuring import Measuring
+from tidegate.verify.own_topics import OwnTopics, Refused
+
+PROGRESS_S: Final = 3.0
+_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+_OWN_LOGGERS: Final = ("tidegate.verify", "tidegate.workload")
+
+
+def find_cluster(cluster: Cluster) -> Findings:
+    """Returns empty findings with the cluster's id and brokers, or with the error if no broker responds."""
+
+    async def survey() -> Findings:
+        async with _surveying(cluster) as client:
+            found = await client.survey()
+        if not found.answered:
+            return Findings(error="\n".join(broker.fault() for broker in found.brokers))
+        return Findings(cluster_id=found.cluster_id, node_ids=tuple(broker.node_id for broker in found.brokers))
+
+    descriptors.raise_limit()
+    try:
+        return uvloop.run(survey())
+    except ClusterUnreachable as error:
+        return Findings(error=str(error))
+
+
+def find_verdict(cluster: Cluster) -> list[str]:
+    """Returns the verdict of `tidegate lag`."""
+
+    async def verdict() -> list[str]:
+        async with _surveying(cluster) as client:
+            return await verdict_of(client, await client.survey_with_fenced(), Consistency().wait_timeout_ms)
+
+    try:
+        return uvloop.run(verdict())
+    except ClusterUnreachable:
+        return ["Verdict: none, because no broker responds now."]
+
+
+def _surveying(cluster: Cluster) -> AbstractAsyncContextManager[ClusterClient]:
+    return surveying(
+        cluster.bootstrap_servers,
+        cluster.security,
+        allowed_hosts=cluster.allowed_hosts,
+        address_map=cluster.address_map,
+    )
+
+
+@final
+class _SidecarLog(logging.Handler):
+    """Keeps the sidecar's latest warnings, which say why it has given up its guarantee."""
+
+    def __init__(self, findings: Findings) -> None:
+        super().__init__(logging.WARNING)
+        self._lines = findings.sidecar_log
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.name not in _OWN_LOGGERS and (line := record.getMessage()) not in self._lines:
+            self._lines.append(line)
+
+
+@final
+class Run:
+    """One run, which adds its results to `findings`.
+
+    Args:
+        stem: what the names of its topics begin with.
+        show: prints a line of progress, and returns False if nobody reads it.
+        on_delay: gets the names of the topics whose deletion has to be retried.
+    """
+
+    def __init__(
+        self,
+        config: SidecarConfig,
+        findings: Findings,
+        stem: str,
+        show: Callable[[str], bool],
+        on_delay: Callable[[Sequence[str]], None],
+    ) -> None:
+        self._config = config
+        self._findings = findings
+        self._stem = stem
+        self._show = show
+        self._on_delay = on_delay
+        self._stopping = asyncio.Event()
+        self._impatient = asyncio.Event()
+        self._began_s = 0.0
+        self._shown_s = 0.0
+
+    def run(self, seconds: float) -> None:
+        """Returns when the topics are deleted, or listed in the findings.
+
+        Raises:
+            config.faults.ConfigError: a configured file cannot be used.
+            StartError: the sidecar finds no free ports.
+        """
+        findings = self._findings
+        logs.configure("warning", "text", sys.stderr)
+        logging.getLogger().addHandler(_SidecarLog(findings))
+        uvloop.run(self._run(seconds))
+        if findings.sidecar.faults:
+            unknown = "the sidecar has logged none, which may be a fault of Tidegate's; please report it"
+            findings.reasons = [*report.reasons_in_settings(self._config.consistency), *findings.reasons] or [unknown]
+
+    async def _run(self, seconds: float) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            stack.enter_context(self._handling_signals())
+            brokers = stack.enter_context(contextlib.closing(Brokers(self._config.cluster, self._findings)))
+            topics = OwnTopics(self._stem, brokers)
+            working = asyncio.create_task(self._work(stack, brokers, topics, seconds))
+            stopping = asyncio.create_task(self._stopping.wait())
+            await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
+            self._stopping.set()
+            working.cancel()
+            try:
+                await working
+            except (Refused, ConnectionError) as error:
+                self._findings.error = str(error)
+            except asyncio.CancelledError:
+                pass  # A signal or a closed output has ended the run early; what was measured still counts.
+            finally:
+                await self._clean_up(topics)
+
+    async def _work(
+        self, stack: contextlib.AsyncExitStack, brokers: Brokers, topics: OwnTopics, seconds: float
+    ) -> None:
+        configure = partial(with_addresses, self._config)
+        app, running = await start(configure, START_TIMEOUT_S, brokers=len(self._findings.node_ids))
+
+        async def stop_sidecar() -> None:
+            brokers.sidecar.close()
+            app.stop(timeout_ms=0)
+            await running
+
+        stack.push_async_callback(stop_sidecar)
+        listener = app.config.listeners[0]
+        brokers.use_sidecar(listener.advertised, clients_log_in=listener.identity == "client")
+        takes_default = await preflight.check(brokers, topics)
+        self._began_s = time.monotonic()
+        try:
+            await Measuring(brokers, topics, self._findings, self._progress, takes_default=takes_default).run(seconds)
+        finally:
+            self._findings.seconds = time.monotonic() - self._began_s
+
+    async def _clean_up(self, topics: OwnTopics) -> None:
+        try:
+            await topics.clean_up(self._on_delay, self._impatient)
+        finally:
+            self._findings.left = topics.left
+
+    def _progress(self) -> None:
+        now_s = time.monotonic()
+        if now_s >= self._shown_s + PROGRESS_S:
+            self._shown_s = now_s
+            self._findings.seconds = now_s - self._began_s
+            if not self._show(report.progress(self._findings)):
+                self._stopping.set()
+
+    @contextlib.contextmanager
+    def _handling_signals(self) -> Iterator[None]:
+        """The first signal ends the measuring, and the next ends the retries of deletions."""
+
+        def on_signal() -> None:
+            (self._impatient if self._stopping.is_set() else self._stopping).set()
+
+        loop = asyncio.get_running_loop()
+        # Under `nohup`, a run goes on when its terminal is closed.
+        former = {signum: signal.getsignal(signum) for signum in _SIGNALS}
+        handled = [signum for signum, handler in former.items() if handler is not signal.SIG_IGN]
+        for signum in handled:
+            loop.add_signal_handler(signum, on_signal)
+        try:
+            yield
+        finally:
+            for signum in handled:
+                loop.remove_signal_handler(signum)
+                signal.signal(signum, former[signum])
