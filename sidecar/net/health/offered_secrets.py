@@ -27,6 +27,7 @@ from typing import Final, final
 
 from tidegate.config.faults import ConfigError
 from tidegate.config.values import HostPort
+from tidegate.sidecar.core.cluster.ids import is_bootstrap
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, NotLoggedIn
 from tidegate.sidecar.net.credentials.access import Access
@@ -290,7 +291,8 @@ class OfferedSecrets:
         pool.discovery.refresh()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(until_s):
-                while refused or not pool.cluster.logged_in:  # noqa: ASYNC110 - the core has no event for this
+                # A stand-in is not enough: its clients are disconnected once a real broker replaces it.
+                while refused or all(map(is_bootstrap, pool.cluster.logged_in)):  # noqa: ASYNC110 - no event says so
                     await asyncio.sleep(_POLL_S)
 
 

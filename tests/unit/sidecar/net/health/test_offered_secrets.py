@@ -8,8 +8,9 @@ import pytest
 
 from tests.support.fake_broker import HangUp
 from tests.support.simulated_time import elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.brokers.network import wait
+from tests.unit.sidecar.net.brokers.network import delay, wait
 from tests.unit.sidecar.net.simulated_sidecar import simulated, with_logins
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.credentials.login_attempts import PAUSE_S, LoginAttempts
 
 FORMER = "secret"
@@ -27,6 +28,7 @@ class Service:
         valid: the passwords that the brokers accept.
         closes: gets a node id and a password, and returns whether that login is closed without a response.
         logins: the time and the password of each login.
+        known: the sidecar's view of the cluster.
     """
 
     def __init__(self, sidecar):
@@ -35,6 +37,7 @@ class Service:
         self.logins = []
         self.in_use = FORMER
         self.brokers = sidecar.brokers
+        self.known = sidecar.app.driver.core.cluster
         self.secrets = sidecar.app.offered_secrets(self._changed, ())
         self._passwords = sidecar.cluster.sasl.passwords
         for broker in self.brokers.values():
@@ -73,8 +76,10 @@ class Service:
 
 
 @contextlib.asynccontextmanager
-async def service(network, identity, broker_count=3):
+async def service(network, identity, broker_count=3, *, is_logged_in=True):
     arguments = {"listener": {"identity": identity}, "attempts": LoginAttempts(), **with_logins()}
+    if not is_logged_in:
+        arguments["sasl"].passwords.clear()
     async with simulated(network, broker_count=broker_count, **arguments) as sidecar:
         await wait(CONNECTED_S)
         found = Service(sidecar)
@@ -198,3 +203,13 @@ async def test_offer_in_an_outage_does_not_wait(network):
         await kafka.brokers[1].stop()
         assert not await kafka.offer(NEW)
         assert elapsed_s() < CONNECTED_S + 1.5
+
+
+@in_simulated_time
+async def test_result_waits_for_a_real_broker(network):
+    """A client that connected sooner would lose its connection together with the stand-in."""
+    async with service(network, "sidecar", is_logged_in=False) as kafka:
+        kafka.valid = {NEW}
+        delay(kafka.brokers[1], ApiKey.DESCRIBE_CLUSTER, 0.3)
+        assert await kafka.offer(NEW)
+        assert max(kafka.known.logged_in) > 0
