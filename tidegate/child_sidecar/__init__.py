@@ -61,6 +61,7 @@ class ChildSidecar:
         consistency: the section `consistency` of its configuration.
         checks_head: the constructor also waits until it is known whether the login may ask for the head.
         takes_secrets: `offer` may replace the secret in `security`.
+        lender: `security` is from a client's options, which advice then names by the mapping's `option_names`.
         on_report: the constructor waits `SHORT_WAIT_S` at most for the brokers, and a rejected login is tried less
             often. What the brokers reveal is passed to this function, in another thread; `process` has the reports.
             The function must import nothing.
@@ -89,6 +90,7 @@ class ChildSidecar:
         address_map: Sequence[str] = (),
         checks_head: bool = False,
         takes_secrets: bool = False,
+        lender: Mapping[str, Any] | None = None,
         on_report: "Callable[[ChildSidecar, Mapping[str, Any]], None] | None" = None,
     ) -> None:
         began_s = time.monotonic()
@@ -107,6 +109,7 @@ class ChildSidecar:
         self._settings: dict[str, Any] = {
             "parent": os.getpid(),
             "cluster": cluster,
+            "lender": lender,
             "sections": sections,
             "timeout_s": START_TIMEOUT_S if on_report is None else None,
             "first_port": None,

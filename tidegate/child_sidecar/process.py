@@ -33,7 +33,7 @@ from tidegate.child_sidecar.mailbox import MailboxWriter
 from tidegate.child_sidecar.secret_channel import receive_offer
 from tidegate.child_sidecar.starting import Addresses, serve_until, start, until_logged_in, why_no_head
 from tidegate.client_libraries.client_options.fingerprints import fingerprints_of
-from tidegate.config.cluster_arguments import load_cluster
+from tidegate.config.cluster_arguments import load_cluster, of_first_client
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.sidecar import Cluster, SidecarConfig
 from tidegate.config.validation import validate
@@ -72,6 +72,8 @@ def main() -> None:
 
 def _cluster(settings: dict[str, Any]) -> Cluster:
     cluster = load_cluster(**settings["cluster"])
+    if lender := settings.get("lender"):
+        cluster = of_first_client(cluster, lender["option_names"])
     if secrets := settings.get("secrets"):
         return cluster.model_copy(update={"security": with_secret(cluster.security, secrets["in_use"])})
     return cluster

@@ -104,6 +104,7 @@ class ChildArguments:
                 address_map=self.address_map,
                 checks_head=is_borrowed or not self.waits_for_brokers,
                 takes_secrets=lender is not None and lender.secret is not None,
+                lender=None if lender is None else {"option_names": lender.option_names},
                 on_report=self.on_report and partial(self.on_report, is_borrowed=is_borrowed),
             )
         except NotReady as error:

@@ -141,7 +141,7 @@ def test_tls_option_that_cannot_be_followed(cluster, option):
 
 @pytest.mark.parametrize(
     ("library", "advice"),
-    [("confluent-kafka", r"(ssl\.endpoint[a-z.]+)=(none)"), ("kafka-python", "(ssl_check_hostname)=(False)")],
+    [("confluent-kafka", r"(ssl\.endpoint[a-z.]+) to (none)"), ("kafka-python", "(ssl_check_hostname) to (False)")],
 )
 def test_wrong_host_name(authority, monkeypatch, library, advice):
     tls = server_context(authority.sign("broker", ips=[], names=["elsewhere.test"]))

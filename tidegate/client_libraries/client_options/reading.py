@@ -114,6 +114,13 @@ class ClientOptions:
         names |= {theirs: alias for alias, theirs in dialects.ALIASES.items() if alias in self.given}
         return names.get(name, name)
 
+    @property
+    def option_names(self) -> dict[str, str] | None:
+        """The library's option for each of librdkafka's properties that it has; None if it uses those names."""
+        if self.dialect.properties is None:
+            return None
+        return {name: self.name_of(name) for name in ("security.protocol", *self.dialect.properties.values())}
+
     def with_brokers(self, bootstrap: str) -> dict[str, Any]:
         """Return a copy in which only the brokers are replaced."""
         others = {name: value for name, value in self.given.items() if name not in self.dialect.brokers}
