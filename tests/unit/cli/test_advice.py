@@ -19,6 +19,13 @@ pytestmark = pytest.mark.usefixtures("patient")
 NO_FILE = "in a file that you pass with --command-config"
 IN_FILE = "in the file of --command-config"
 SCRAM = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=ann\nsasl.password=hunter2\n"
+CONFLUENT_SCRAM = dict(line.split("=") for line in SCRAM.splitlines())
+PYTHON_SCRAM = {
+    "security_protocol": "SASL_PLAINTEXT",
+    "sasl_mechanism": "SCRAM-SHA-512",
+    "sasl_plain_username": "ann",
+    "sasl_plain_password": "hunter2",
+}
 
 
 @pytest.fixture
@@ -93,3 +100,24 @@ async def test_library_names_its_argument(tls):
             ConnectionError, match=r"set security\.protocol to SSL or SASL_SSL in the argument security"
         ):
             await library.wait_async(str(cluster.brokers[1].address), timeout_s=3)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("name", "options", "option"),
+    [
+        ("confluent-kafka", CONFLUENT_SCRAM, "sasl.mechanism"),
+        ("kafka-python", PYTHON_SCRAM, "sasl_mechanism"),
+        ("aiokafka", PYTHON_SCRAM, "sasl_mechanism"),
+    ],
+)
+async def test_factory_names_the_option_of_its_first_client(name, options, option):
+    def first_client(address):
+        brokers = {"bootstrap.servers" if name == "confluent-kafka" else "bootstrap_servers": address}
+        with library.Factory(library.ConsistencyContextStore()) as factory:
+            factory.options(brokers | options, library=name)
+
+    async with FakeCluster(sasl=FakeSasl()) as cluster:
+        with pytest.raises(ConnectionError) as caught:
+            await asyncio.to_thread(first_client, str(cluster.brokers[1].address))
+    assert f"set {option} to one of them in the options of the factory's first client" in str(caught.value)
