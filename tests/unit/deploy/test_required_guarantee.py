@@ -1,6 +1,9 @@
 """The chart's `requireGuarantee` changes the startup probe, and nothing else."""
 
+import re
+
 import pytest
+import yaml
 
 from tests.unit.deploy.manifests import PAGE, pod, rendered
 
@@ -28,7 +31,11 @@ def test_another_value_is_refused(wrong, tmp_path):
         rendered(tmp_path, {"requireGuarantee": wrong})
 
 
-def test_the_recipe_for_manifests_is_the_charts_probe(tmp_path):
+@pytest.mark.parametrize("file", ["manifests.yaml", "component/workload.yaml", "component/cronjob.yaml"])
+def test_the_recipe_for_manifests_is_the_charts_probe(file, tmp_path):
+    """Pastes the page's text into the file. In a flow mapping, a `?` needs quotes."""
+    ((path, threshold),) = re.findall(r"set `(path: .*?)` and `(failureThreshold: .*?)`", PAGE.read_text())
+    lines = (PAGE.parent / file).read_text().partition("startupProbe:\n")[2].splitlines()[:4]
+    edited = "\n".join(lines).replace("path: /livez", path).replace("failureThreshold: 120", threshold)
     probe = pod(rendered(tmp_path, {"requireGuarantee": "full"}))["initContainers"][0]["startupProbe"]
-    assert f"`path: {probe['httpGet']['path']}`" in PAGE.read_text()
-    assert f"`failureThreshold: {probe['failureThreshold']}`" in PAGE.read_text()
+    assert yaml.safe_load(edited) == probe
