@@ -70,7 +70,8 @@ class Advice:
 
     def use_sasl(self) -> str:
         """For a listener that requires a login."""
-        return f"{self._set(_PROTOCOL, 'SASL_SSL' if self._has_tls else 'SASL_PLAINTEXT')}, with {self._login()}"
+        protocol = "SASL_SSL" if self._has_tls else "SASL_PLAINTEXT"
+        return f"{self._set(_PROTOCOL, protocol)}, with {self._name(_MECHANISM)} and its credentials"
 
     def use_no_sasl(self) -> str:
         """For a listener without logins."""
@@ -81,8 +82,8 @@ class Advice:
         return self._set(_MECHANISM, "one of them")
 
     def check_login(self) -> str:
-        """For a login that has failed without a reason."""
-        return f"check {self._login()}{self._place(_MECHANISM)}"
+        """For a login that has failed without a reason. A wrong mechanism usually gets an error, so it comes last."""
+        return f"check user name and password, or the token, and then {self._located(_MECHANISM)}"
 
     def check_certificate(self) -> str:
         """For a client certificate that is missing or rejected."""
@@ -149,9 +150,6 @@ class Advice:
 
     def _located(self, setting: _Setting) -> str:
         return self._name(setting) + self._place(setting)
-
-    def _login(self) -> str:
-        return f"{self._name(_MECHANISM)} and its credentials"
 
     def _name(self, setting: _Setting) -> str:
         """Return what the user calls a setting; empty if the user's form has no such setting."""

@@ -25,7 +25,10 @@ log = logging.getLogger("tidegate.config")
 _PROTOCOL: Final = re.compile(r"""security[._-]?protocol["\]]?$""", re.IGNORECASE)
 _OF_LDAP: Final = re.compile(r"java\.naming\.|\bldap\b", re.IGNORECASE)
 _VARIABLE: Final = re.compile(r"\$\{([\w.-]{1,200})(?::([^${}]{0,200}))?\}")
-_UNUSED: Final = f"is not used, so connections are in plaintext; if it is meant for these brokers, {PLAIN_FILE}"
+_UNUSED: Final = (
+    "is not used, so connections are in plaintext; "
+    f"if it is meant for these brokers, activate its profile if it has one, or {PLAIN_FILE}"
+)
 
 
 def warn_of_unused_protocols(

@@ -66,7 +66,10 @@ async def test_listener_that_requires_a_login():
 async def test_close_during_the_login(tmp_path):
     async with FakeCluster() as cluster:
         result = await lag(cluster, tmp_path / "client.properties", SCRAM)
-    assert f"during the login; check sasl.mechanism and its credentials {IN_FILE}" in result.stderr
+    assert (
+        f"during the login; check user name and password, or the token, and then sasl.mechanism {IN_FILE}"
+        in result.stderr
+    )
 
 
 async def test_sidecar_of_options(tmp_path):

@@ -596,7 +596,8 @@ async def test_a_close_after_the_login_has_begun_does_not_suggest_to_set_credent
     _, connection = await opened(network)
     assert await failure(connection.log_in(ALICE, 1000)) == (
         "closed",
-        "the connection was closed during the login; check cluster.security.sasl.mechanism and its credentials",
+        "the connection was closed during the login; "
+        "check user name and password, or the token, and then cluster.security.sasl.mechanism",
     )
     assert await failure(describe(connection)) == CLOSED
 
