@@ -12,6 +12,7 @@ another principal. Each trial has a connection of its own, at one broker:
     the broker rejects a spare                     it is not tried again for `PAUSE_S`
     no broker responds, or the login is closed     that is no verdict, and the secret is tried again soon
     `CLOSES_MAX` logins in a row are closed        one trial in `PAUSE_S`; a rejection, unless the login is lent
+    a new secret is offered during that pause      one more trial, because the closes may have had another cause
     a new secret is not taken, and nobody waits    that is logged, once
 
 Knows nothing of how offers arrive.
@@ -42,6 +43,8 @@ RESULT_S: Final = 2.5
 """How long the result of an offer waits for a verdict, and then for the probes' logins. Its client waits 3 s."""
 CLOSES_MAX: Final = 3
 """Some services reject a login only by closing the connection, and lock an account after a few failed logins."""
+CLOSE_GAP_S: Final = 0.9
+"""The time between those logins. Without it, one short fault of all brokers would count as `CLOSES_MAX` closes."""
 UNCHECKED_CLOSES_MAX: Final = 30
 """The same once a broker has rejected the secret in use with an error. Such a broker closes a login without checking
 the secret, as when it limits the failed logins that the former secret causes."""
@@ -69,9 +72,11 @@ class _History:
 
     Attributes:
         closes: the logins that were closed since the last verdict.
+        closed_s: when the latest of those logins was closed.
     """
 
     closes: int = 0
+    closed_s: float = -math.inf
     paused_until_s: float = -math.inf
 
     @property
@@ -168,8 +173,9 @@ class OfferedSecrets:
             history = _History()
         self._spares[secret] = history
         self._spares = dict(list(self._spares.items())[-SPARES_MAX:])
-        # Only new secrets are reported. A report for each offer would fill the pipe of a program that reads none.
         if is_new:
+            self._history.paused_until_s = -math.inf
+            # Only new secrets are reported. A report for each offer would fill the pipe of a program that reads none.
             self._on_change(self._in_use, list(self._spares))
 
     async def _review_until(self, offered: Collection[str], until_s: float, *, is_awaited: bool) -> None:
@@ -231,12 +237,16 @@ class OfferedSecrets:
             _NoVerdict: neither.
         """
         closes_max = UNCHECKED_CLOSES_MAX if self._access.is_rejected else CLOSES_MAX
+        gap_s = 0.0 if self._access.is_rejected else CLOSE_GAP_S
+        servers = self._servers()
+        # After a close, another broker comes first.
+        first = history.closes % len(servers)
         access = self._access.with_secret(secret)
         connector = self._pool.connector.with_access(access)
         with contextlib.ExitStack() as unused:
             unused.callback(access.close)
-            for server in self._servers():
-                if history.is_paused:
+            for server in [*servers[first:], *servers[:first]]:
+                if history.is_paused or (history.closes and _now_s() < history.closed_s + gap_s):
                     break
                 try:
                     connection = await connector.connect(server)
@@ -245,6 +255,7 @@ class OfferedSecrets:
                         history.closes = 0
                         raise
                     history.closes += 1
+                    history.closed_s = _now_s()
                     if history.closes >= closes_max:
                         history.pause()
                     continue

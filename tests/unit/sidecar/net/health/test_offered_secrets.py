@@ -57,6 +57,10 @@ class Service:
         closes = iter([True] * count)
         self.closes = lambda _, tried: tried == password and next(closes, False)
 
+    def close_all_for(self, duration_s):
+        until_s = elapsed_s() + duration_s
+        self.closes = lambda *_: elapsed_s() < until_s
+
     def reject_by_closing(self):
         self.closes = lambda _, password: password not in self.valid
 
@@ -101,6 +105,40 @@ async def test_one_close_does_not_replace_a_valid_password(network, identity, br
         await wait(2 * PAUSE_S)
         assert (kafka.in_use, kafka.times(NEW)) == (FORMER, [])
     assert ADOPTED not in caplog.text
+
+
+@BOTH_IDENTITIES
+@pytest.mark.parametrize("duration_s", [0.2, 1.5])
+@in_simulated_time
+async def test_short_fault_does_not_delay_a_rotation(network, identity, duration_s):
+    async with service(network, identity) as kafka:
+        kafka.valid = {NEW}
+        kafka.close_all_for(duration_s)
+        kafka.secrets.offer(NEW)
+        await wait(3)
+        assert kafka.in_use == NEW
+
+
+@pytest.mark.parametrize("duration_s", [0.2, 1.5])
+@in_simulated_time
+async def test_short_fault_does_not_replace_a_valid_password(network, duration_s):
+    async with service(network, "client") as kafka:
+        kafka.valid.add(NEW)
+        kafka.close_all_for(duration_s)
+        assert not await kafka.offer(NEW)
+        await wait(2 * PAUSE_S)
+        assert kafka.in_use == FORMER
+
+
+@in_simulated_time
+async def test_earlier_closes_do_not_judge_a_new_offer(network):
+    async with service(network, "client") as kafka:
+        kafka.valid.add(NEW)
+        kafka.close_all_for(10)
+        assert not await kafka.offer("wrong")
+        await wait(10)
+        assert not await kafka.offer(NEW)
+        assert kafka.in_use == FORMER
 
 
 @BOTH_IDENTITIES
