@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import secrets
+import shutil
 import sys
+import textwrap
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
@@ -107,7 +109,7 @@ def verify(
     findings = runner.find_cluster(config.cluster)
     if findings.error is None:
         stem = f"{prefix}{secrets.token_hex(_RANDOM_BYTES)}-"
-        click.echo(report.plan(config.cluster, findings, stem, seconds), err=True)
+        _echo_prose(report.plan(config.cluster, findings, stem, seconds), to_stderr=True)
         if not yes and not _is_confirmed():
             ctx.exit(USAGE)
         command = partial(report.deletion_command, config.cluster, command_config)
@@ -167,9 +169,20 @@ def _print(findings: Findings, *, as_json: bool) -> None:
         console = create_console()
         for part in report.results(findings):
             click.echo()
-            (click.echo if isinstance(part, str) else console.print)(part)
+            if isinstance(part, str):
+                _echo_prose(part)
+            else:
+                console.print(part)
     for line in (findings.error or "").splitlines():
         _say(line)
+
+
+def _echo_prose(text: str, *, to_stderr: bool = False) -> None:
+    """A terminal would break long lines within words."""
+    if (sys.stderr if to_stderr else sys.stdout).isatty():
+        wrapper = textwrap.TextWrapper(shutil.get_terminal_size().columns, break_on_hyphens=False)
+        text = "\n".join(map(wrapper.fill, text.splitlines()))
+    click.echo(text, err=to_stderr)
 
 
 def _say(text: str) -> None:

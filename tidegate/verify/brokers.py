@@ -51,6 +51,7 @@ class Brokers:
         self._clients_log_in = True
         self._controller_id = -1
         self._opening: dict[Connection, asyncio.Task[None]] = {}
+        self._failures: dict[Connection, str] = {}
 
     def use_sidecar(self, bootstrap: HostPort, *, clients_log_in: bool) -> None:
         """Says where the sidecar listens."""
@@ -97,27 +98,41 @@ class Brokers:
         Args:
             wait_s: how long to wait for the connections. Without any open broker, the wait is longer.
         """
-        if route is self.sidecar and len(self._connected(route)) < len(self.live):
+        if route is self.sidecar and len(self.connected(route)) < len(self.live):
             try:
                 self._set_brokers(route, [await self.ask_bootstrap(route, metadata())])
             except RequestFailed as error:
                 route.count_failure(str(error))
-        connections = [*route.readers.values(), *route.writers.values()]
+        node_ids = self.live & route.readers.keys()
+        connections = [each[node_id] for node_id in node_ids for each in (route.readers, route.writers)]
         for connection in connections:
             if not connection.is_open and connection not in self._opening:
-                self._opening[connection] = asyncio.create_task(self._open(route, connection))
+                self._opening[connection] = asyncio.create_task(self._open(connection))
         if opening := [self._opening[each] for each in connections if each in self._opening]:
             _, pending = await asyncio.wait(opening, timeout=wait_s)
-            if pending and not self._connected(route):
+            if pending and not self.connected(route):
                 await asyncio.wait(pending, timeout=TIMEOUT_S)
-        return self._connected(route)
+        return self.connected(route)
 
-    def writer(self, route: Route) -> Connection | None:
-        """Returns the connection for a write: to the controller, which a cluster with ZooKeeper needs, or to any."""
-        node_ids = self._connected(route)
-        if not node_ids:
-            return None
-        return route.writers[self._controller_id if self._controller_id in node_ids else random.choice(node_ids)]
+    def connected(self, route: Route) -> list[int]:
+        """Returns the live brokers to which both connections of a route are open."""
+        known = sorted(self.live & route.readers.keys())
+        return [node_id for node_id in known if route.readers[node_id].is_open and route.writers[node_id].is_open]
+
+    def failures(self, route: Route) -> list[str]:
+        """Returns a line for each live broker to which a route has failed to connect."""
+        failures = {
+            node_id: self._failures.get(route.readers[node_id]) or self._failures.get(route.writers[node_id])
+            for node_id in sorted(self.live & route.readers.keys())
+        }
+        return [f"broker {node_id}: {failure}" for node_id, failure in failures.items() if failure]
+
+    def writer(self, route: Route) -> int | None:
+        """Returns the broker for a write: the controller, which a cluster with ZooKeeper needs, or else any."""
+        node_ids = self.connected(route)
+        if self._controller_id in node_ids:
+            return self._controller_id
+        return random.choice(node_ids) if node_ids else None
 
     def close(self) -> None:
         """Closes all connections."""
@@ -125,21 +140,19 @@ class Brokers:
             self._set_brokers(route, [])
         self._connector.access.close()
 
-    def _connected(self, route: Route) -> list[int]:
-        known = sorted(self.live & route.readers.keys())
-        return [node_id for node_id in known if route.readers[node_id].is_open and route.writers[node_id].is_open]
-
     def _set_brokers(self, route: Route, responses: Sequence[Body]) -> None:
         brokers = (broker for response in responses for broker in response["brokers"])
         for dropped in route.set_brokers({each["node_id"]: HostPort(each["host"], each["port"]) for each in brokers}):
+            self._failures.pop(dropped, None)
             if (opening := self._opening.pop(dropped, None)) is not None:
                 opening.cancel()
 
-    async def _open(self, route: Route, connection: Connection) -> None:
+    async def _open(self, connection: Connection) -> None:
         try:
             await connection.open()
+            self._failures.pop(connection, None)
         except RequestFailed as error:
-            route.count_failure(str(error))
+            self._failures[connection] = str(error)
         finally:
             self._opening.pop(connection, None)
 

@@ -35,6 +35,8 @@ from tidegate.workload.route import Route
 
 RETENTION_MS: Final = str(23 * 3_600_000)
 """Whole hours, in case a service rounds the value, and unlikely to be a cluster's default."""
+RECENT_TOPICS: Final = 10
+"""How many deleted topics are looked for before each new topic; at the end, all are."""
 POLL_S_MIN: Final = 0.005
 POLL_S_MAX: Final = 0.1
 _POLL_SHARE: Final = 0.2
@@ -86,6 +88,7 @@ class Measuring:
 
     async def _round(self) -> None:
         for route in (self._brokers.direct, self._brokers.sidecar):
+            await self._topics.find_recreated(RECENT_TOPICS)
             await self._topics.delete_remaining()
             self._topics.ensure_deletable()
             if self._topics.has_room:
@@ -106,12 +109,18 @@ class Measuring:
         count = preflight.spread(self._brokers)
         replicas = DEFAULT_REPLICAS if self._takes_default else count
         error = await self._try(route, name, topic_created(name, count, replicas))
+        # A broker that is shutting down is still listed, but gets no replicas.
+        while error is not None and error.code == ErrorCode.INVALID_REPLICATION_FACTOR and replicas > 1:
+            replicas -= 1
+            error = await self._try(route, name, topic_created(name, count, replicas))
         if error is not None and error.code == ErrorCode.POLICY_VIOLATION and replicas != DEFAULT_REPLICAS:
             # A policy may ask for more replicas than brokers are live during a restart.
             replicas = DEFAULT_REPLICAS
             error = await self._try(route, name, topic_created(name, count, replicas))
         if error is not None and error.code in REFUSALS:
             raise preflight.creation_refused(name, error)
+        if error is not None and error.code == ErrorCode.INVALID_REPLICATION_FACTOR:
+            route.count_failure(f"CreateTopics failed with {error}")
         return error is None
 
     def _stop_changing_configs(self, reason: str) -> None:
@@ -129,9 +138,11 @@ class Measuring:
         if route is not brokers.direct:
             await brokers.connect(brokers.direct)
         live_before = await brokers.connect(route)
+        for failure in brokers.failures(route):
+            route.count_failure(failure)
         written = await self._topics.write(route, name, change)
         if isinstance(written, WriteError):
-            if written.code not in REFUSALS:
+            if not preflight.is_refusal(written):
                 route.count_failure(f"{api_name(change.write.api_key)} failed with {written}")
             await brokers.review()
             return written

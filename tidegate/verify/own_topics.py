@@ -1,14 +1,15 @@
 """The topics of one run: makes up their names, sends every write, and deletes whatever may exist.
 
 A topic may exist from the moment before its creation is sent. That ends when a deletion is acknowledged, or when a
-deletion finds no topic although no creation can be under way any more.
+deletion finds no topic although no creation can be under way any more. A deleted topic may exist again,
+because a client that has seen it can have the brokers create it automatically.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
+import math
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -17,16 +18,17 @@ from typing import Final, final
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.verify.brokers import Brokers
-from tidegate.workload.changes import Change, WriteError, topic_deleted
+from tidegate.workload.changes import Change, WriteError, metadata, topic_deleted
 from tidegate.workload.client import NotSupported, RequestFailed, Response
 from tidegate.workload.route import Route
 
 TOPICS_MAX: Final = 6
 WRITE_INTERVAL_S: Final = 0.2
 CREATION_S_MAX: Final = 60.0
-"""How long a creation without a response may still take effect: a broker retries it at the controller for so long."""
+"""How long a running broker retries a creation at the controller."""
 CLEAN_UP_S: Final = CREATION_S_MAX + 5
 RETRY_S: Final = 1.0
+NAMES_PER_REQUEST: Final = 500
 REFUSALS: Final = frozenset(
     {
         ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
@@ -54,12 +56,17 @@ class _Topic:
 
     Attributes:
         settled_s: from this time on, a deletion that finds no topic proves that there is none.
+        silent_broker: the broker that has not answered the creation, until that broker responds again. A suspended
+            broker handles the request whenever it resumes.
         is_created: the creation was acknowledged.
+        was_deleted: a broker lists the topic after its deletion.
         error: that of the last deletion.
     """
 
     settled_s: float = 0.0
+    silent_broker: int | None = None
     is_created: bool = False
+    was_deleted: bool = False
     error: WriteError | None = None
 
     @property
@@ -73,11 +80,14 @@ class OwnTopics:
 
     Attributes:
         may_delete: the cluster has said, or shown, that this login can delete these topics.
+        recreation: says that somebody has created a deleted topic again; None if nobody has.
     """
 
     def __init__(self, stem: str, brokers: Brokers) -> None:
         self.may_delete = False
-        self._names = (f"{stem}{number}" for number in itertools.count())
+        self.recreation: str | None = None
+        self._stem = stem
+        self._numbers = range(0)
         self._brokers = brokers
         self._topics: dict[str, _Topic] = {}
         self._writing: asyncio.Task[Response | WriteError] | None = None
@@ -95,7 +105,8 @@ class OwnTopics:
 
     def new_name(self) -> str:
         """Returns a name that no topic has had."""
-        return next(self._names)
+        self._numbers = range(len(self._numbers) + 1)
+        return f"{self._stem}{self._numbers[-1]}"
 
     async def write(self, route: Route, name: str, change: Change) -> Response | WriteError:
         """Sends a write about the topic `name`; returns its acknowledgement, or why there is none."""
@@ -109,11 +120,38 @@ class OwnTopics:
         """Tries once to delete each topic that may exist, directly."""
         for name in list(self._topics):
             await self._brokers.review()
-            await self._brokers.connect(self._brokers.direct)
+            connected = await self._brokers.connect(self._brokers.direct)
+            topic = self._topics[name]
+            if topic.silent_broker in connected:
+                topic.silent_broker = None
+                topic.settled_s = time.monotonic() + CREATION_S_MAX
             await self.write(self._brokers.direct, name, topic_deleted(name))
 
+    async def find_recreated(self, latest: int | None = None) -> None:
+        """Takes the deleted topics that a broker lists as topics that may exist; a late broker's cost one deletion.
+
+        Args:
+            latest: how many of the latest names to ask for; None for all.
+        """
+        route = self._brokers.direct
+        numbers = self._numbers if latest is None else self._numbers[-latest:]
+        for start in range(0, len(numbers), NAMES_PER_REQUEST):
+            await self._brokers.connect(route)
+            if (node_id := self._brokers.writer(route)) is None:
+                return
+            names = {f"{self._stem}{number}" for number in numbers[start : start + NAMES_PER_REQUEST]}
+            try:
+                response = await route.readers[node_id].request(metadata(*names))
+            except RequestFailed:
+                return
+            listed = {topic["name"] for topic in response.body["topics"] if not topic["error_code"]}
+            for name in names & listed:
+                self._topics.setdefault(name, _Topic(was_deleted=True))
+
     def ensure_deletable(self) -> None:
-        """Raises `Refused` if the cluster has refused to delete a topic that may exist."""
+        """Raises `Refused` if the cluster has refused to delete a topic that may exist, or deleted topics return."""
+        if self.recreation is not None:
+            raise Refused(self.recreation)
         for topic in self._topics.values():
             if topic.is_undeletable:
                 raise Refused(f"the cluster refuses to delete topics: {topic.error}")
@@ -129,6 +167,9 @@ class OwnTopics:
             await asyncio.wait([self._writing])
         deadline_s = time.monotonic() + CLEAN_UP_S
         await self.delete_remaining()
+        if self.may_delete and not self._topics:
+            await self.find_recreated()
+            await self.delete_remaining()
         if self._may_retry:
             on_delay(list(self._topics))
         while self._may_retry and time.monotonic() < deadline_s:
@@ -143,8 +184,8 @@ class OwnTopics:
         return not all(topic.is_undeletable for topic in self._topics.values())
 
     async def _send(self, route: Route, name: str, change: Change) -> Response | WriteError:
-        connection = self._brokers.writer(route)
-        if connection is None:
+        node_id = self._brokers.writer(route)
+        if node_id is None:
             return WriteError(ErrorCode.NETWORK_EXCEPTION, "no broker is connected")
         sent_s = time.monotonic()
         is_creation = change.write.api_key == ApiKey.CREATE_TOPICS
@@ -153,7 +194,7 @@ class OwnTopics:
             self._topics[name] = _Topic(settled_s=sent_s + CREATION_S_MAX)
         result: Response | WriteError
         try:
-            response = await connection.request(change.write)
+            response = await route.writers[node_id].request(change.write)
             result = change.write_error(response.body) or response
         except NotSupported as failure:
             result = WriteError(ErrorCode.UNSUPPORTED_VERSION, str(failure))
@@ -161,23 +202,21 @@ class OwnTopics:
             result = WriteError(ErrorCode.NETWORK_EXCEPTION, str(failure))
         error = result if isinstance(result, WriteError) else None
         if is_creation:
-            self._record_creation(self._topics[name], error, validate_only=change.write.body["validate_only"])
+            _record_creation(self._topics[name], node_id, error, validate_only=change.write.body["validate_only"])
         elif change.write.api_key == ApiKey.DELETE_TOPICS and name in self._topics:
             self._record_deletion(name, error, sent_s)
         return result
-
-    def _record_creation(self, topic: _Topic, error: WriteError | None, *, validate_only: bool) -> None:
-        if validate_only or (error is not None and error.code in _WITHOUT_EFFECT):
-            topic.settled_s = 0.0
-        elif error is None:
-            # The topic stays unsettled, because a service that is late may not find the topic yet.
-            topic.is_created = True
 
     def _record_deletion(self, name: str, error: WriteError | None, sent_s: float) -> None:
         topic = self._topics[name]
         topic.error = error
         if error is None:
             self.may_delete |= topic.is_created
+            if topic.was_deleted:
+                self.recreation = (
+                    "another client creates the deleted topics again, as a consumer with a matching pattern can. "
+                    f"Delete any further topic that begins with {self._stem}, and choose another --prefix"
+                )
             del self._topics[name]
         elif error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             if sent_s >= topic.settled_s:
@@ -185,6 +224,17 @@ class OwnTopics:
         elif topic.is_created:
             # This deletion may have taken effect, and then the next one finds no topic.
             topic.settled_s = 0.0
+
+
+def _record_creation(topic: _Topic, node_id: int, error: WriteError | None, *, validate_only: bool) -> None:
+    if validate_only or (error is not None and error.code in _WITHOUT_EFFECT):
+        topic.settled_s = 0.0
+    elif error is None:
+        # The topic stays unsettled, because a service that is late may not find the topic yet.
+        topic.is_created = True
+    elif error.code == ErrorCode.NETWORK_EXCEPTION:
+        topic.silent_broker = node_id
+        topic.settled_s = math.inf
 
 
 def _why_left(topic: _Topic) -> str:

@@ -48,7 +48,7 @@ async def check(brokers: Brokers, topics: OwnTopics) -> bool:
         topics.may_delete = _may_delete(name, described)
         await brokers.review()
         if not await brokers.connect(route, TIMEOUT_S):
-            raise Refused(f"{route.name}: no broker can be reached at its advertised address")
+            raise Refused("\n".join([f"{route.name}: no broker can be reached", *brokers.failures(route)]))
     deleted = await topics.write(brokers.direct, name, topic_deleted(name))
     if isinstance(deleted, WriteError) and deleted.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         raise Refused(f"topics could not be deleted again, so none was created: DeleteTopics fails with {deleted}")
@@ -56,14 +56,14 @@ async def check(brokers: Brokers, topics: OwnTopics) -> bool:
     errors = []
     for replicas in (count, DEFAULT_REPLICAS):
         result = await topics.write(brokers.direct, name, topic_created(name, count, replicas, validate_only=True))
-        if not isinstance(result, WriteError) or not is_refusal_of_creation(result):
+        if not isinstance(result, WriteError) or not is_refusal(result):
             return replicas == DEFAULT_REPLICAS
         errors.append(result)
     raise creation_refused(name, errors[0])
 
 
-def is_refusal_of_creation(error: WriteError) -> bool:
-    """Returns whether the cluster has judged the topic, rather than failed."""
+def is_refusal(error: WriteError) -> bool:
+    """Returns whether the cluster has judged a write, rather than failed."""
     return error.code in REFUSALS or error.code == ErrorCode.INVALID_REPLICATION_FACTOR
 
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
+import re
 import shlex
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Final
 
 from rich.console import RenderableType
@@ -21,6 +23,12 @@ _LEGEND: Final = (
     "Refused: uses of a new topic at its leaders. Failed: all other errors. Times are medians.\n"
     "Every broker was asked right at the acknowledgement, so real clients meet fewer stale reads."
 )
+_CHANCE_SHARE: Final = 0.05
+"""A broker's fault hits whichever route is in turn, so the routes' failures may differ by this share of requests."""
+_PROTOCOL: Final = re.compile(r"^\s*security\.protocol\b", re.MULTILINE)
+_OF_LIBRDKAFKA: Final = re.compile(
+    r"^\s*(ssl\.(ca|certificate|key)\.(location|pem)|sasl\.(username|mechanisms|oauthbearer\.method))\b", re.MULTILINE
+)
 
 
 def plan(cluster: Cluster, findings: Findings, stem: str, seconds: float) -> str:
@@ -32,7 +40,8 @@ def plan(cluster: Cluster, findings: Findings, stem: str, seconds: float) -> str
         f"For {seconds:g} s, it creates topics named {stem}NUMBER, changes their retention.ms, and deletes them.\n"
         f"It makes up to {1 / WRITE_INTERVAL_S:g} changes a second. At most {TOPICS_MAX} topics exist at a time, "
         f"each with up to {SPREAD_MAX} partitions. Nothing else is written.\n"
-        "Consumers that subscribe with a matching pattern will notice these topics, and may rebalance.\n"
+        "Consumers that subscribe with a matching pattern will notice these topics. "
+        "They may rebalance, or create a deleted topic again.\n"
         "MirrorMaker may copy the topics to its target cluster, where they stay."
     )
 
@@ -49,26 +58,28 @@ def progress(findings: Findings) -> str:
 
 def results(findings: Findings) -> list[RenderableType]:
     """Returns the tables and paragraphs of a run that has measured something."""
-    parts: list[RenderableType] = [
+    return [
         comparison({"direct": findings.direct, "through the sidecar": findings.sidecar}),
         _LEGEND,
         _delays(findings),
+        "The times count from the acknowledgement. With 0, the first read already showed the change.",
         "\n".join(_summary(findings)),
-        "\n".join(findings.verdict),
+        "\n".join(["Apart from this run, `tidegate lag` says what the cluster offers.", *findings.verdict]),
         f"Next: {next_step(findings)}",
     ]
-    return [part for part in parts if part]
 
 
 def next_step(findings: Findings) -> str:
     """Returns one sentence that says what to do."""
     direct = findings.direct
     sidecar = findings.sidecar
+    if findings.left:
+        return "delete the topics that are left, with the command above the tables."
     if sidecar.faults:
         return "remove the reason above, and run this again before you rely on the sidecar here."
     if findings.error is not None or not findings.has_measured:
         return "run this again in full, because too little was measured to decide."
-    if sidecar.failed > direct.failed:
+    if sidecar.failed - direct.failed > _CHANCE_SHARE * (sidecar.reads + sidecar.uses):
         return "find out from the warnings why more requests failed through the sidecar, before you rely on it here."
     if direct.faults:
         return (
@@ -94,12 +105,21 @@ def deletion_command(cluster: Cluster, command_config: str | None, names: Iterab
     """Returns the command of Kafka's that deletes these topics."""
     words = ["kafka-topics.sh", "--bootstrap-server", _servers(cluster)]
     if cluster.security.protocol != "PLAINTEXT":
-        # Kafka's tools read none of the other formats that --command-config takes.
-        is_readable = command_config is not None and command_config.endswith(".properties")
-        words += ["--command-config", command_config if command_config and is_readable else "admin.properties"]
+        is_usable = command_config is not None and _is_for_java(Path(command_config).expanduser())
+        words += ["--command-config", str(command_config) if is_usable else "YOUR-JAVA-CLIENT.properties"]
     # The tool takes a regular expression, in which a dot would match any character.
     pattern = "|".join(name.replace(".", r"\.") for name in names)
     return shlex.join([*words, "--delete", "--if-exists", "--topic", pattern])
+
+
+def _is_for_java(file: Path) -> bool:
+    """Kafka's tools read none of the other formats that `--command-config` takes."""
+    try:
+        # A pipe has been read already.
+        text = file.read_text("latin-1") if file.is_file() else ""
+    except OSError:
+        return False
+    return bool(_PROTOCOL.search(text)) and not _OF_LIBRDKAFKA.search(text)
 
 
 def _servers(cluster: Cluster) -> str:
@@ -127,11 +147,11 @@ def _summary(findings: Findings) -> list[str]:
     sidecar = findings.sidecar
     lines = [f"Directly, {_faults(direct)}.", f"Through the sidecar, {_faults(sidecar)}."]
     lines += (f"  Reason: {reason}" for reason in findings.reasons)
-    if direct.write_ms_p50 is not None and sidecar.write_ms_p50 is not None:
+    if findings.has_measured:
         lines.append(
-            f"The cost: a write took {sidecar.write_ms_p50:.0f} ms through the sidecar, and "
-            f"{direct.write_ms_p50:.0f} ms directly. The slowest took {sidecar.write_ms_max:.0f} ms "
-            f"and {direct.write_ms_max:.0f} ms."
+            f"The cost: a write took {sidecar.write_ms_p50:.0f} ms instead of {direct.write_ms_p50:.0f}, "
+            f"the slowest {sidecar.write_ms_max:.0f} ms instead of {direct.write_ms_max:.0f}, "
+            f"and a read {sidecar.read_ms_p50:.1f} ms instead of {direct.read_ms_p50:.1f}."
         )
     return [*lines, *(f"Warning: {warning}." for warning in findings.warnings)]
 

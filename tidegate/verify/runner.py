@@ -30,6 +30,8 @@ PROGRESS_S: Final = 3.0
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 _OWN_LOGGERS: Final = ("tidegate.verify", "tidegate.workload")
 
+log = logging.getLogger("tidegate.verify")
+
 
 def find_cluster(cluster: Cluster) -> Findings:
     """Returns empty findings with the cluster's id and brokers, or with the error if no broker responds."""
@@ -135,6 +137,8 @@ class Run:
             stopping = asyncio.create_task(self._stopping.wait())
             await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
             self._stopping.set()
+            # The sidecar would warn of the connections that end now.
+            logging.getLogger(logs.LOGGER).setLevel(logging.ERROR)
             working.cancel()
             try:
                 await working
@@ -171,6 +175,7 @@ class Run:
             await topics.clean_up(self._on_delay, self._impatient)
         finally:
             self._findings.left = topics.left
+            self._findings.error = self._findings.error or topics.recreation
 
     def _progress(self) -> None:
         now_s = time.monotonic()
@@ -185,7 +190,11 @@ class Run:
         """The first signal ends the measuring, and the next ends the retries of deletions."""
 
         def on_signal() -> None:
-            (self._impatient if self._stopping.is_set() else self._stopping).set()
+            if self._stopping.is_set():
+                self._impatient.set()
+            else:
+                log.warning("stopping, once the topics are deleted")
+                self._stopping.set()
 
         loop = asyncio.get_running_loop()
         # Under `nohup`, a run goes on when its terminal is closed.

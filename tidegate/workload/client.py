@@ -70,7 +70,7 @@ class Connection:
             try:
                 self._connection = await self._connect(self.address)
             except BrokerUnavailable as error:
-                raise RequestFailed(f"cannot connect to {self.address}: {error}") from error
+                raise RequestFailed(f"{self.address}: {error}") from error
             self._connection.client_id = self._client_id
         return self._connection
 
@@ -105,16 +105,16 @@ class Connection:
 
 async def ask_all(
     connections: Mapping[int, Connection], request: Request, node_ids: Iterable[int]
-) -> tuple[dict[int, Response], list[RequestFailed]]:
-    """Sends a request to several brokers at once; returns the responses by node id, and the failures."""
+) -> tuple[dict[int, Response], dict[int, RequestFailed]]:
+    """Sends a request to several brokers at once; returns the responses and the failures, by node id."""
     responses: dict[int, Response] = {}
-    failures: list[RequestFailed] = []
+    failures: dict[int, RequestFailed] = {}
 
     async def ask(node_id: int) -> None:
         try:
             responses[node_id] = await connections[node_id].request(request)
         except RequestFailed as error:
-            failures.append(error)
+            failures[node_id] = error
 
     await asyncio.gather(*map(ask, node_ids))
     return responses, failures

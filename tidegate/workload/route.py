@@ -12,8 +12,8 @@ from tidegate.workload.changes import Change, ReadResult, Request, use_result
 from tidegate.workload.client import Connect, Connection, Response, ask_all
 from tidegate.workload.counts import ReadCounts
 
-FAILURES_LOGGED: Final = 5
-"""The number of failures that are logged for each route; the rest are only counted."""
+FAILURES_LOGGED: Final = 20
+"""The number of different failures that a route logs; repeats and further failures are only counted."""
 
 log = logging.getLogger("tidegate.workload")
 
@@ -34,6 +34,7 @@ class Route:
         self.writers: dict[int, Connection] = {}
         self._connect = connect
         self._client_id = client_id
+        self._logged: set[str] = set()
 
     def connection_to(self, address: HostPort) -> Connection:
         """Returns a new connection on this route, which is not open yet."""
@@ -89,13 +90,14 @@ class Route:
     def count_failure(self, reason: str) -> None:
         """Counts a request without a response, or with an error that does not mean stale metadata."""
         self.counts.failed += 1
-        if self.counts.failed <= FAILURES_LOGGED:
+        if reason not in self._logged and len(self._logged) < FAILURES_LOGGED:
+            self._logged.add(reason)
             log.warning("%s: %s", self.name, reason)
 
     async def _ask(
         self, connections: Mapping[int, Connection], request: Request, node_ids: Iterable[int]
     ) -> dict[int, Response]:
         responses, failures = await ask_all(connections, request, node_ids)
-        for failure in failures:
-            self.count_failure(str(failure))
+        for node_id, failure in failures.items():
+            self.count_failure(f"broker {node_id}: {failure}")
         return responses

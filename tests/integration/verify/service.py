@@ -87,7 +87,7 @@ class Service(FakeCluster):
         return {"responses": [{"name": name, "error_code": error}]}
 
     def _replicas(self, name, index):
-        node_ids = list(self.brokers)
+        node_ids = list(self.addresses())
         return [node_ids[(index + step) % len(node_ids)] for step in range(self.topics[name]["replicas"])]
 
     def _metadata(self, request):

@@ -12,6 +12,7 @@ from tests.integration.old_clusters import OLD
 from tests.integration.verify.command import ended, line_with, started, verify
 from tests.integration.verify.service import UNKNOWN, Service
 from tests.support.fake_broker import HangUp
+from tests.support.waiting import until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 
@@ -239,6 +240,67 @@ async def test_signal_ends_the_retries(service):
         done = await ended(process)
     assert (done.code, done.document["left_topics"]) == (3, [lost[0].body["topics"][0]["name"]])
     assert "may still take effect" in done.errors
+
+
+@pytest.mark.nightly
+async def test_creation_at_a_silent_broker_stays_listed(service):
+    """The broker may resume at any time, so no waiting proves that the topic will not appear."""
+    silent = service.brokers[service.controller_id]
+    names = []
+
+    def create(request):
+        if not service.created:
+            return service.create(silent.node_id, request)
+        names.append(request.body["topics"][0]["name"])
+        silent.handlers = dict.fromkeys(silent.handlers, lambda request: None)
+        service.controller_id = 0
+        service.listed = {node_id: at for node_id, at in service.addresses().items() if node_id != silent.node_id}
+        return None
+
+    silent.handlers[ApiKey.CREATE_TOPICS] = create
+    done = await verify(service.bootstrap, "--json")
+    assert (done.code, done.document["left_topics"]) == (3, names)
+
+
+@pytest.mark.parametrize("seconds", [1, 600], ids=["at the end", "during the run"])
+async def test_recreated_topic_is_deleted(service, seconds):
+    def delete(request):
+        response = service.delete(service.controller_id, request)
+        if len(service.created) == 2 and response["responses"][0]["error_code"] == 0 and not recreated:
+            recreated.append(service.created[0]["name"])
+            service.topics[recreated[0]] = {"partitions": 1, "replicas": 1, "retention": "1"}
+        return response
+
+    recreated = []
+    service.brokers[service.controller_id].handlers[ApiKey.DELETE_TOPICS] = delete
+    done = await verify(service.bootstrap, seconds=seconds)
+    assert done.code == 3
+    assert "another client creates the deleted topics again" in done.errors
+    assert_clean(service)
+
+
+async def test_broker_that_shuts_down(service):
+    def policy(topic):
+        is_too_many = service.created and topic["replication_factor"] == 3
+        return ErrorCode.INVALID_REPLICATION_FACTOR if is_too_many else 0
+
+    service.policy = policy
+    assert_measured(await verify(service.bootstrap, "--json"))
+    assert [each["replication_factor"] for each in service.created[:2]] == [3, 2]
+
+
+async def test_departed_broker_fails_nothing_more(service):
+    async with started(service.bootstrap, "--json", seconds=600) as process:
+        await line_with("stale reads", process.stderr)
+        await line_with("stale reads", process.stderr)
+        service.listed = {node_id: at for node_id, at in service.addresses().items() if node_id != 1}
+        await service.brokers[1].stop()
+        await until(lambda: sum(each["replication_factor"] == 2 for each in service.created) >= 8)
+        process.send_signal(signal.SIGTERM)
+        done = await ended(process)
+    assert done.code == 0
+    # Only the change that was under way, and the next one, can meet the stopped broker.
+    assert done.document["direct"]["failed"] + done.document["sidecar"]["failed"] <= 4
 
 
 async def test_deletion_at_a_late_controller(service):

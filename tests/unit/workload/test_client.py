@@ -89,7 +89,7 @@ async def test_reconnects_after_an_invalid_response(broker, connection, handler,
 
 async def test_connection_refused(broker, connection):
     await broker.stop()
-    with pytest.raises(RequestFailed, match=r"cannot connect to 127\.0\.0\.1:.*refused"):
+    with pytest.raises(RequestFailed, match=r"127\.0\.0\.1:.*refused"):
         await cluster_id(connection)
 
 
