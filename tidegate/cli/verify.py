@@ -7,7 +7,6 @@ import secrets
 import shutil
 import sys
 import textwrap
-from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -112,7 +111,7 @@ def verify(
         _echo_prose(report.plan(config.cluster, findings, stem, seconds), to_stderr=True)
         if not yes and not _is_confirmed():
             ctx.exit(USAGE)
-        command = partial(report.deletion_command, config.cluster, command_config)
+        command = report.deletion_command(config.cluster, command_config, stem)
         progress = _Progress(to_stderr=as_json)
         with queued_stderr():
             try:
@@ -189,15 +188,15 @@ def _say(text: str) -> None:
     click.echo(f"tidegate verify: {text}", err=True)
 
 
-def _say_delay(command: Callable[[Iterable[str]], str], names: Iterable[str]) -> None:
+def _say_delay(command: str) -> None:
     # The command is printed now, because the process may be killed before the retries end.
     _say(f"a deletion is not confirmed yet; trying for up to {CLEAN_UP_S:g} s, or until Ctrl-C. To delete by hand:")
-    click.echo(f"  {command(names)}", err=True)
+    click.echo(f"  {command}", err=True)
 
 
-def _say_left(findings: Findings, command: Callable[[Iterable[str]], str]) -> None:
+def _say_left(findings: Findings, command: str) -> None:
     for name, reason in findings.left.items():
         _say(f"could not delete {name}: {reason}")
-    if findings.left:
-        _say("to delete what is left:")
-        click.echo(f"  {command(findings.left)}", err=True)
+    if findings.may_have_left:
+        _say("to delete what may be left:")
+        click.echo(f"  {command}", err=True)

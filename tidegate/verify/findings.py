@@ -42,6 +42,7 @@ class Findings:
         warnings: what was left out, or done differently than planned.
         error: why the run has ended early.
         left: the topics that may still exist, each with the reason.
+        is_recreated: another client creates deleted topics again, and may go on doing so.
         verdict: the lines of `tidegate lag`.
     """
 
@@ -56,12 +57,18 @@ class Findings:
     warnings: list[str] = field(default_factory=list)
     error: str | None = None
     left: dict[str, str] = field(default_factory=dict)
+    is_recreated: bool = False
     verdict: list[str] = field(default_factory=list)
 
     @property
     def has_measured(self) -> bool:
         """Whether reads were judged on both routes."""
         return bool(self.direct.reads and self.sidecar.reads)
+
+    @property
+    def may_have_left(self) -> bool:
+        """Whether the user has to delete topics."""
+        return bool(self.left) or self.is_recreated
 
     @property
     def delays_by_broker(self) -> dict[int, Delays | None]:

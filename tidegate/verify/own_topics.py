@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, final
 
@@ -29,6 +29,10 @@ CREATION_S_MAX: Final = 60.0
 CLEAN_UP_S: Final = CREATION_S_MAX + 5
 RETRY_S: Final = 1.0
 NAMES_PER_REQUEST: Final = 500
+RECREATED: Final = (
+    "another client creates the deleted topics again, as a consumer with a matching pattern can; "
+    "choose another --prefix"
+)
 REFUSALS: Final = frozenset(
     {
         ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
@@ -80,12 +84,12 @@ class OwnTopics:
 
     Attributes:
         may_delete: the cluster has said, or shown, that this login can delete these topics.
-        recreation: says that somebody has created a deleted topic again; None if nobody has.
+        is_recreated: somebody has created a deleted topic again.
     """
 
     def __init__(self, stem: str, brokers: Brokers) -> None:
         self.may_delete = False
-        self.recreation: str | None = None
+        self.is_recreated = False
         self._stem = stem
         self._numbers = range(0)
         self._brokers = brokers
@@ -150,17 +154,17 @@ class OwnTopics:
 
     def ensure_deletable(self) -> None:
         """Raises `Refused` if the cluster has refused to delete a topic that may exist, or deleted topics return."""
-        if self.recreation is not None:
-            raise Refused(self.recreation)
+        if self.is_recreated:
+            raise Refused(RECREATED)
         for topic in self._topics.values():
             if topic.is_undeletable:
                 raise Refused(f"the cluster refuses to delete topics: {topic.error}")
 
-    async def clean_up(self, on_delay: Callable[[Sequence[str]], None], impatient: asyncio.Event) -> None:
+    async def clean_up(self, on_delay: Callable[[], None], impatient: asyncio.Event) -> None:
         """Deletes all topics that may exist, and retries for up to `CLEAN_UP_S`; see `left` for the result.
 
         Args:
-            on_delay: gets the remaining names if the first attempt has failed.
+            on_delay: called if the first attempt has failed.
             impatient: ends the retries, but not the first attempt.
         """
         if self._writing is not None:
@@ -171,7 +175,7 @@ class OwnTopics:
             await self.find_recreated()
             await self.delete_remaining()
         if self._may_retry:
-            on_delay(list(self._topics))
+            on_delay()
         while self._may_retry and time.monotonic() < deadline_s:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(impatient.wait(), RETRY_S)
@@ -212,11 +216,7 @@ class OwnTopics:
         topic.error = error
         if error is None:
             self.may_delete |= topic.is_created
-            if topic.was_deleted:
-                self.recreation = (
-                    "another client creates the deleted topics again, as a consumer with a matching pattern can. "
-                    f"Delete any further topic that begins with {self._stem}, and choose another --prefix"
-                )
+            self.is_recreated |= topic.was_deleted
             del self._topics[name]
         elif error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             if sent_s >= topic.settled_s:

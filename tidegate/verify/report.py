@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import re
 import shlex
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -73,7 +72,7 @@ def next_step(findings: Findings) -> str:
     """Returns one sentence that says what to do."""
     direct = findings.direct
     sidecar = findings.sidecar
-    if findings.left:
+    if findings.may_have_left:
         return "delete the topics that are left, with the command above the tables."
     if sidecar.faults:
         return "remove the reason above, and run this again before you rely on the sidecar here."
@@ -101,14 +100,14 @@ def reasons_in_settings(consistency: Consistency) -> list[str]:
     return reasons
 
 
-def deletion_command(cluster: Cluster, command_config: str | None, names: Iterable[str]) -> str:
-    """Returns the command of Kafka's that deletes these topics."""
+def deletion_command(cluster: Cluster, command_config: str | None, stem: str) -> str:
+    """Returns the command of Kafka's that deletes the topics of this run, and no others."""
     words = ["kafka-topics.sh", "--bootstrap-server", _servers(cluster)]
     if cluster.security.protocol != "PLAINTEXT":
         is_usable = command_config is not None and _is_for_java(Path(command_config).expanduser())
         words += ["--command-config", str(command_config) if is_usable else "YOUR-JAVA-CLIENT.properties"]
     # The tool takes a regular expression, in which a dot would match any character.
-    pattern = "|".join(name.replace(".", r"\.") for name in names)
+    pattern = stem.replace(".", r"\.") + "[0-9]+"
     return shlex.join([*words, "--delete", "--if-exists", "--topic", pattern])
 
 

@@ -8,7 +8,7 @@ import logging
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Final, final
@@ -24,7 +24,7 @@ from tidegate.verify import preflight, report
 from tidegate.verify.brokers import Brokers
 from tidegate.verify.findings import Findings
 from tidegate.verify.measuring import Measuring
-from tidegate.verify.own_topics import OwnTopics, Refused
+from tidegate.verify.own_topics import RECREATED, OwnTopics, Refused
 
 PROGRESS_S: Final = 3.0
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
@@ -92,7 +92,7 @@ class Run:
     Args:
         stem: what the names of its topics begin with.
         show: prints a line of progress, and returns False if nobody reads it.
-        on_delay: gets the names of the topics whose deletion has to be retried.
+        on_delay: called if a deletion has to be retried.
     """
 
     def __init__(
@@ -101,7 +101,7 @@ class Run:
         findings: Findings,
         stem: str,
         show: Callable[[str], bool],
-        on_delay: Callable[[Sequence[str]], None],
+        on_delay: Callable[[], None],
     ) -> None:
         self._config = config
         self._findings = findings
@@ -175,7 +175,9 @@ class Run:
             await topics.clean_up(self._on_delay, self._impatient)
         finally:
             self._findings.left = topics.left
-            self._findings.error = self._findings.error or topics.recreation
+            self._findings.is_recreated = topics.is_recreated
+            if topics.is_recreated and self._findings.error is None:
+                self._findings.error = RECREATED
 
     def _progress(self) -> None:
         now_s = time.monotonic()

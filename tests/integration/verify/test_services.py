@@ -276,6 +276,7 @@ async def test_recreated_topic_is_deleted(service, seconds):
     done = await verify(service.bootstrap, seconds=seconds)
     assert done.code == 3
     assert "another client creates the deleted topics again" in done.errors
+    assert "kafka-topics.sh" in done.errors
     assert_clean(service)
 
 

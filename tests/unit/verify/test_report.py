@@ -24,7 +24,7 @@ JAAS = 'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule
 def test_command_names_only_a_file_for_java(tmp_path, name, text, is_for_java):
     file = tmp_path / name
     file.write_text(text)
-    words = shlex.split(report.deletion_command(load_cluster("kafka:9092", file), str(file), ["t"]))
+    words = shlex.split(report.deletion_command(load_cluster("kafka:9092", file), str(file), "t-"))
     assert (words[words.index("--command-config") + 1] == str(file)) is is_for_java
 
 
