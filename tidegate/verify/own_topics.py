@@ -132,7 +132,9 @@ class OwnTopics:
             await self.write(self._brokers.direct, name, topic_deleted(name))
 
     async def find_recreated(self, latest: int | None = None) -> None:
-        """Takes the deleted topics that a broker lists as topics that may exist; a late broker's cost one deletion.
+        """Records the deleted topics that a broker lists, so that they are deleted again.
+
+        If the broker is merely late, that deletion finds no topic.
 
         Args:
             latest: how many of the latest names to ask for; None for all.

@@ -166,6 +166,8 @@ async def test_sidecar_imports_only_what_it_needs_and_nothing_while_it_serves() 
         "tidegate.client_libraries",
         "tidegate.child_sidecar",
         "tidegate.store",
+        "tidegate.verify",
+        "tidegate.workload",
         "aiohttp",
         "rpds",
         "tidegate.backend",
@@ -185,6 +187,13 @@ def test_changes_needs_no_extra() -> None:
     loaded = imported("import tidegate.cli.changes")
     assert "tidegate.changes.following" in loaded
     assert not loaded & {"aiohttp", "rpds", "tidegate.backend", "construct"}
+
+
+@pytest.mark.ci
+def test_verify_needs_no_backend() -> None:
+    loaded = imported("import tidegate.cli.verify")
+    assert "tidegate.verify.runner" in loaded
+    assert not loaded & {"rpds", "tidegate.backend", "tidegate.demo"}
 
 
 def test_version() -> None:
