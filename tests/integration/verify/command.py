@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import signal
 import subprocess
 import sys
 from typing import NamedTuple
@@ -25,11 +26,17 @@ class Ended(NamedTuple):
         return json.loads(self.out)
 
 
+def _accept_signals():
+    """Tests that run in the background or under `nohup` ignore these, and the command would inherit that."""
+    for signum in (signal.SIGINT, signal.SIGHUP):
+        signal.signal(signum, signal.SIG_DFL)
+
+
 @contextlib.asynccontextmanager
 async def started(bootstrap, *options, seconds=1, yes=True, **streams):
     arguments = ["--bootstrap", bootstrap, "--seconds", seconds, *options, *(["--yes"] if yes else [])]
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **streams}
-    process = await asyncio.create_subprocess_exec(*VERIFY, *map(str, arguments), **streams)
+    process = await asyncio.create_subprocess_exec(*VERIFY, *map(str, arguments), preexec_fn=_accept_signals, **streams)
     try:
         yield process
     finally:
