@@ -1,5 +1,6 @@
 """Starts and stops clients that produce and consume continuously, as described in `tests.support.steady_client`."""
 
+import fcntl
 import json
 import subprocess
 import sys
@@ -46,7 +47,10 @@ def build_others() -> None:
         [program("go", "Go"), "build", "-o", "build/clients", "."], cwd=GO, check=True, timeout=BUILD_TIMEOUT_S
     )
     npm = [program("npm", "Node.js"), "install", "--no-package-lock", "--silent"]
-    subprocess.run(npm, cwd=JS, check=True, timeout=BUILD_TIMEOUT_S)
+    # Two test processes that install at once leave broken packages.
+    with (JS / "package.json").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        subprocess.run(npm, cwd=JS, check=True, timeout=BUILD_TIMEOUT_S)
 
 
 def _program(*command: str, more: tuple[str, ...] = ()) -> Start:
