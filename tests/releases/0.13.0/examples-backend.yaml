@@ -1,0 +1,71 @@
+# Every key of the backend's configuration with its default, for three controllers and three brokers in one process.
+# Only cluster_id is required and, for each node, id, roles and an address. ${NAME} in any value is replaced by an
+# environment variable. `tidegate check FILE` validates a file. More: docs/reference/backend.md.
+
+cluster_id: "tidegate-example"            # required: the cluster id that clients see
+data_dir: null                            # directory for the metadata log, with one directory a node; null: in memory
+local: null                               # ids of the nodes that this process runs; null: all
+noop_interval_ms: 500                     # time between NoOp records, which advance idle brokers; 0: none
+state_wait_ms: 3000                       # wait for the ConsistencyState of a request before STALE_METADATA; 0: no wait
+read_consistency: local                   # for reads without ConsistencyState: local | linearizable
+
+nodes:                                    # required
+  - id: 1                                 # required, unique
+    roles: [broker]                       # required: controller | broker, or both
+    listen: "127.0.0.1:9092"              # required for brokers: the port for clients
+    advertised_host: null                 # host that clients connect to; null: that of listen
+    replay_delay_ms: 0                    # lag: time until the broker shows committed metadata
+    publish_delay_ms: 0                   # further time until it applies ACLs and credentials
+  - {id: 2, roles: [broker], listen: "127.0.0.1:9093"}
+  - {id: 3, roles: [broker], listen: "127.0.0.1:9094"}
+  - id: 3001
+    roles: [controller]
+    controller_listen: "127.0.0.1:9192"   # required for controllers: the port for other nodes and Kafka's tools
+  - {id: 3002, roles: [controller], controller_listen: "127.0.0.1:9193"}
+  - {id: 3003, roles: [controller], controller_listen: "127.0.0.1:9194"}
+
+quorum:
+  election_timeout_ms: 1000               # a candidate without a majority starts another election after this time
+  fetch_timeout_ms: 2000                  # a follower that cannot reach the leader starts an election after this time
+  ssl:                                    # mutual TLS between nodes; required unless controller_listen is on loopback
+    ca_file: null                         # CA certificates for the certificates of nodes, PEM
+    ca_password_file: null                # file with the password of ca_file, for PKCS12 and JKS
+    crl_file: null                        # revocation lists of all these CAs, PEM; null: none are checked
+    cert_file: null                       # this process's certificate chain, PEM, for incoming and outgoing connections
+    key_file: null                        # private key of the certificate, PEM; null: it is in cert_file
+    key_password_file: null               # file with the password of the private key
+    verify_hostname: true                 # whether a controller's certificate must match the host of controller_listen
+    min_version: TLSv1.2                  # TLSv1.2 | TLSv1.3
+    cipher_suites: []                     # accepted with TLS 1.2, OpenSSL names; empty: those of OpenSSL
+  allowed_subjects: []                    # subjects of the nodes' certificates, e.g. ["CN=node-1,O=Acme"]
+
+defaults:                                 # for topics that are created without these values
+  num_partitions: 1                       # partitions of a topic
+  replication_factor: 1                   # replicas of a partition; not more than there are brokers
+
+security:                                 # of the brokers' client ports
+  protocol: PLAINTEXT                     # PLAINTEXT | SSL | SASL_PLAINTEXT | SASL_SSL
+  ssl:                                    # with SSL and SASL_SSL
+    ca_file: null                         # CA certificates for client certificates, PEM; required with client_auth
+    ca_password_file: null                # file with the password of ca_file, for PKCS12 and JKS
+    crl_file: null                        # revocation lists of all these CAs, PEM; null: none are checked
+    cert_file: null                       # the brokers' certificate chain, PEM; required with SSL and SASL_SSL
+    key_file: null                        # private key of the certificate, PEM; null: it is in cert_file
+    key_password_file: null               # file with the password of the private key
+    verify_hostname: true                 # not used for clients
+    min_version: TLSv1.2                  # TLSv1.2 | TLSv1.3
+    cipher_suites: []                     # accepted with TLS 1.2, OpenSSL names; empty: those of OpenSSL
+  client_auth: none                       # client certificates: none | optional | required
+  users_file: null                        # users of SASL PLAIN, NAME:PASSWORD a line; null: SCRAM only
+  session_lifetime_ms: 3600000            # clients must re-authenticate with SASL after this time; 0: never
+  delegation_token_secret_file: null      # file with the secret of delegation tokens; null: no tokens
+  authorizer: none                        # none | standard: enforce ACLs like Kafka's StandardAuthorizer
+  super_users: []                         # principals with all permissions, e.g. ["User:admin"]
+  allow_everyone_if_no_acl_found: false   # allow access to resources without ACLs
+
+admin:
+  bind: null                              # address of /metrics, /livez and /readyz; null: none
+
+logging:
+  level: info                             # debug | info | warning | error
+  format: text                            # text | json
