@@ -156,7 +156,8 @@ def test_read_with_scram_fails_in_time_if_another_broker_has_caught_up(cluster, 
         cluster.pause_feed()
         results(writer.create_topics([NewTopic(topic_name, 1, replica_assignment=[[1]])]))
         with pytest.raises(KafkaException) as failure:
-            results(reader.describe_configs([its_own]))
+            # Without the topic, the read would be about that broker alone, which would answer it in the end.
+            results(reader.describe_configs([its_own, ConfigResource("topic", topic_name)]))
         assert failure.value.args[0].code() in (KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
         said = sidecar.wait_for_line(r"DescribeConfigs.* within \d+ ms")
         assert WAIT_TIMEOUT_MS <= waited_ms(said) < NOT_EXTENDED_MS

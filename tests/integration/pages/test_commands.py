@@ -11,7 +11,7 @@ from tests.support.sidecar import SidecarProcess
 
 pytestmark = pytest.mark.kafka
 
-THAT_END = ("kafka-topics.sh", "tidegate lag", "tidegate wait", "curl")
+THAT_END = ("kafka-topics.sh", "tidegate lag", "tidegate verify", "tidegate wait", "curl")
 SIDECAR_PORTS, ADMIN_PORTS = "19092|27181", "9464"
 
 
@@ -24,6 +24,8 @@ def test_page_can_be_followed(
         rf"127\.0\.0\.1:({SIDECAR_PORTS})\b": str(sidecar.bootstrap),
         rf"127\.0\.0\.1:({ADMIN_PORTS})\b": str(sidecar.admin),
         r"127\.0\.0\.1:9092\b": kafka.bootstrap,
+        # The test has no terminal at which to answer the question.
+        r"tidegate verify": "tidegate verify --yes --seconds 1",
         r"--topic \w+": f"--topic {topic_name}",
     }
     for written, actual in here.items():
