@@ -63,12 +63,12 @@ def _overtaking(pair, _wait):
 
 
 def _stopped(pair, wait):
-    """While the sidecar is down, the application has no Kafka."""
+    """the application loses Kafka"""
     return pair.stopped_s(*wait)
 
 
 def _catching_up(pair, wait):
-    """While the sidecar is down, the application has no Kafka.
+    """the application loses Kafka
 
     Afterwards a record also waits for the records that have piled up ahead of it.
     """
@@ -100,10 +100,11 @@ def _delays_record(pair, refresh):
 
 
 def _no_proof_in_time(pair, refresh):
-    """A running client's metadata refresh has the same limit
+    """A running client's metadata refresh is held no longer
 
-    That excuses a refresh only if no broker could have been proven to have caught up within the limit. Behind an
-    earlier refresh, the limit may have to pass twice: for the earlier one, and again after both were recalled.
+    That excuses a refresh only if no broker could have been proven to have caught up within the stall limit.
+    Behind an earlier refresh, the limit may have to pass twice: for the earlier one, and again after both were
+    recalled.
     """
     earlier = pair.through.attempts[: pair.through.attempts.index(refresh)]
     return (
