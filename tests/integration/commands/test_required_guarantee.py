@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -24,7 +24,8 @@ from tidegate.backend.net.listener.security import Security
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 ROOT = Path(__file__).parents[3]
-LOGINS = {"permitted": ("admin", "right"), "refused head": ("app", "right"), "rejected": ("admin", "wrong")}
+LOGINS = {"permitted": ("admin", "right"), "refused head": ("app", "right"), "rejected": ("other", "wrong")}
+"""The backend limits the logins of a user who keeps failing, so the rejected login has a user of its own."""
 GUARANTEES = {"permitted": "full", "refused head": "degraded", "rejected": "none"}
 REASONS = {"refused head": "DescribeQuorum is refused", "rejected": "password"}
 CASES = [
@@ -38,15 +39,21 @@ CASES = [
 every_case = pytest.mark.parametrize(("login", "required", "is_met"), CASES)
 
 
-@pytest.fixture(scope="module")
-def cluster():
+@contextmanager
+def cluster_with_logins():
     security = Security(
         protocol="SASL_PLAINTEXT",
-        passwords={"admin": "right", "app": "right"},
+        passwords={"admin": "right", "app": "right", "other": "right"},
         authorizer=AuthorizerSettings(super_users=frozenset({"User:admin"})),
     )
     with EmbeddedKafka(embedded(controllers=1, security=security)) as running:
         running.lag(300, broker=3)
+        yield running
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with cluster_with_logins() as running:
         yield running
 
 
@@ -152,9 +159,11 @@ def test_run(cluster, files, login, required, code):
     ("login", "required", "code"),
     [("permitted", "full", 0), ("refused head", "degraded", 0), ("refused head", "full", 1), ("rejected", "full", 3)],
 )
-def test_wait_does_not_use_up_its_timeout(cluster, files, login, required, code):
-    options = ("--bootstrap", cluster.bootstrap, "--command-config", files[login], "--require-guarantee", required)
-    done = command("wait", *options, "--timeout", "60m", "--json")
+def test_wait_does_not_use_up_its_timeout(files, login, required, code):
+    # After the other tests' failed logins, the shared cluster would close this login instead of rejecting it.
+    with cluster_with_logins() as cluster:
+        options = ("--bootstrap", cluster.bootstrap, "--command-config", files[login], "--require-guarantee", required)
+        done = command("wait", *options, "--timeout", "60m", "--json")
     result = json.loads(done.stdout)
     assert (done.returncode, result["caught_up"]) == (code, code == 0), done.stderr
     if code:
