@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 
-from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.sidecar import Cluster, ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.runtime.printable import one_line
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey, overdue_line
@@ -25,6 +25,7 @@ __all__ = [
     "Timeouts",
     "overdue_line",
     "surveying",
+    "surveying_cluster",
     "verdict_of",
     "wait_caught_up",
 ]
@@ -51,6 +52,16 @@ async def surveying(
         yield client
     finally:
         client.close()
+
+
+def surveying_cluster(cluster: Cluster) -> contextlib.AbstractAsyncContextManager[ClusterClient]:
+    """Returns `surveying` for the section `cluster` of a configuration."""
+    return surveying(
+        cluster.bootstrap_servers,
+        cluster.security,
+        allowed_hosts=cluster.allowed_hosts,
+        address_map=cluster.address_map,
+    )
 
 
 async def verdict_of(client: ClusterClient, survey: Survey, wait_ms: int) -> list[str]:

@@ -7,7 +7,7 @@ import pytest
 from tests.support.waiting import PATIENCE_S
 from tidegate.backend.net.listener import listener
 from tidegate.changes import observer, watching
-from tidegate.cli import changes, lag
+from tidegate.cli import changes
 from tidegate.sidecar import survey
 from tidegate.sidecar.net.brokers.addresses import resolver
 from tidegate.workload import client
@@ -19,8 +19,7 @@ PATIENCE_MS = int(1000 * PATIENCE_S)
 def patient(monkeypatch):
     """Lengthens the timeouts that no setting changes, because the peers are in the test's process, which may pause."""
     timeouts = survey.Timeouts(connect_ms=PATIENCE_MS, response_ms=PATIENCE_MS, head_ms=PATIENCE_MS)
-    for module in (survey, lag):
-        monkeypatch.setattr(module, "surveying", partial(module.surveying, timeouts=timeouts))
+    monkeypatch.setattr(survey, "surveying", partial(survey.surveying, timeouts=timeouts))
     monkeypatch.setattr(changes, "Connector", partial(changes.Connector, timeout_ms=PATIENCE_MS))
     monkeypatch.setattr(watching, "TIMEOUTS", timeouts)
     monkeypatch.setattr(observer, "RESPONSE_TIMEOUT_S", PATIENCE_S)

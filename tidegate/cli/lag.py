@@ -29,7 +29,7 @@ from tidegate.sidecar.survey import (
     NoHead,
     Survey,
     overdue_line,
-    surveying,
+    surveying_cluster,
     verdict_of,
 )
 
@@ -70,12 +70,7 @@ def lag(
 
 
 async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
-    async with surveying(
-        cluster.bootstrap_servers,
-        cluster.security,
-        allowed_hosts=cluster.allowed_hosts,
-        address_map=cluster.address_map,
-    ) as client:
+    async with surveying_cluster(cluster) as client:
         try:
             if watch:
                 await (_print_lines(client) if as_json else _refresh(client))

@@ -9,7 +9,6 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Final, final
 
@@ -19,7 +18,7 @@ from tidegate.child_sidecar import START_TIMEOUT_S
 from tidegate.child_sidecar.starting import start, with_addresses
 from tidegate.config.sidecar import Cluster, Consistency, SidecarConfig
 from tidegate.sidecar import descriptors, logs
-from tidegate.sidecar.survey import ClusterClient, ClusterUnreachable, surveying, verdict_of
+from tidegate.sidecar.survey import ClusterUnreachable, surveying_cluster, verdict_of
 from tidegate.verify import preflight, report
 from tidegate.verify.brokers import Brokers
 from tidegate.verify.findings import Findings
@@ -37,7 +36,7 @@ def find_cluster(cluster: Cluster) -> Findings:
     """Returns empty findings with the cluster's id and brokers, or with the error if no broker responds."""
 
     async def survey() -> Findings:
-        async with _surveying(cluster) as client:
+        async with surveying_cluster(cluster) as client:
             found = await client.survey()
         if not found.answered:
             return Findings(error="\n".join(broker.fault() for broker in found.brokers))
@@ -54,22 +53,13 @@ def find_verdict(cluster: Cluster) -> list[str]:
     """Returns the verdict of `tidegate lag`."""
 
     async def verdict() -> list[str]:
-        async with _surveying(cluster) as client:
+        async with surveying_cluster(cluster) as client:
             return await verdict_of(client, await client.survey_with_fenced(), Consistency().wait_timeout_ms)
 
     try:
         return uvloop.run(verdict())
     except ClusterUnreachable:
         return ["Verdict: none, because no broker responds now."]
-
-
-def _surveying(cluster: Cluster) -> AbstractAsyncContextManager[ClusterClient]:
-    return surveying(
-        cluster.bootstrap_servers,
-        cluster.security,
-        allowed_hosts=cluster.allowed_hosts,
-        address_map=cluster.address_map,
-    )
 
 
 @final
