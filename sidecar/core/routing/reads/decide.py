@@ -7,12 +7,15 @@ The decision is a pure function of one `View` of the cluster.
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, offset_of_promises, satisfies
+
+_GOLDEN_RATIO: Final = (1 + 5**0.5) / 2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,15 +77,16 @@ def decide(candidates: Candidates, view: View, loads: Mapping[NodeId, Load], seq
     version. Returns `Hold` if there is no such connection.
 
     Brokers that are overloaded or down come last. Otherwise the order of preference is: the client's own broker, an
-    idle channel, the fewest metadata reads in flight, the smallest lag, round-robin, the smallest backlog, the oldest
-    channel. If no broker supports the version, the read goes to the client's own broker, which refuses it.
+    idle channel, the fewest metadata reads in flight, the smallest lag. Ties are spread evenly over the brokers. Among
+    the channels to one broker, the smallest backlog wins, and then the oldest channel. If no broker supports the
+    version, the read goes to the client's own broker, which refuses it.
 
     Reads stay with the client's own broker while it is healthy, because spreading them has a cost. After a response
     from one broker, no other broker may answer until the sidecar has asked the first broker for its metadata offset.
 
     Args:
         loads: the requests in flight to every broker.
-        seq: the sequence number of the current event, for round-robin.
+        seq: the sequence number of the current event, which breaks ties.
     """
     upstream = candidates.upstream
     if upstream is not None:
@@ -121,16 +125,14 @@ def _among_all(candidates: Candidates, view: View, loads: Mapping[NodeId, Load],
         is_busy = channel in candidates.backlogs
         return not broker.up, broker.overloaded, is_routed, is_busy, loads[broker.node_id].reads
 
-    def rank(item: tuple[Broker, Channel]) -> tuple[float, ...]:
-        broker, channel = item
-        return *cost(broker, channel), -broker.visible, (seq + broker.node_id) % 64, candidates.backlogs.get(channel, 0)
-
     usable = list(_usable(candidates, view))
     fresh = [(broker, channel) for broker, channel in usable if is_fresh(candidates.request, bound, broker, channel)]
     unconnected = min(_fresh_without_channel(candidates, view), key=cost, default=None)
     if fresh:
-        broker, channel = min(fresh, key=rank)
-        if unconnected is not None and cost(unconnected) < cost(broker, channel):
+        ranks = {channel: (cost(broker, channel), -broker.visible) for broker, channel in fresh}
+        best = min(ranks.values())
+        channel = _break_tie([each for each, rank in ranks.items() if rank == best], candidates.backlogs, seq)
+        if unconnected is not None and cost(unconnected) < cost(view.brokers[channel.node_id], channel):
             return Forward(channel, unconnected.node_id)
         return Forward(channel, None)
     if candidates.upstream is not None and _is_unsupported(candidates, view):
@@ -140,6 +142,15 @@ def _among_all(candidates: Candidates, view: View, loads: Mapping[NodeId, Load],
         None if unconnected is None else unconnected.node_id,
         any(is_visible(bound, broker, channel) for broker, channel in usable),
     )
+
+
+def _break_tie(channels: Sequence[Channel], backlogs: Mapping[Channel, float], seq: Seq) -> Channel:
+    """Chooses one of the brokers of ``channels``, and returns its channel with the smallest backlog."""
+    node_ids = sorted({channel.node_id for channel in channels})
+    # A remainder of `seq` would always give the same broker if each read took as many events as there are brokers.
+    # Multiples of the golden ratio have evenly spread fractions, however many events lie between two reads.
+    node_id = node_ids[int(seq * _GOLDEN_RATIO % 1 * len(node_ids))]
+    return min((each for each in channels if each.node_id == node_id), key=lambda each: backlogs.get(each, 0))
 
 
 def _usable(candidates: Candidates, view: View) -> Iterable[tuple[Broker, Channel]]:

@@ -1,5 +1,6 @@
 """Which broker answers a read, or whether it is held."""
 
+from collections import Counter
 from dataclasses import replace
 from types import MappingProxyType
 
@@ -82,6 +83,15 @@ def test_own_broker_beats_fewer_reads():
 
 def test_fewest_reads_come_next():
     assert forwarded(Scene(load={2: 1}, visible={1: 9, 2: 12}).decide()) == 3
+
+
+@pytest.mark.parametrize("events_per_read", [1, 2, 3, 6, 64])
+def test_ties_are_spread_evenly(events_per_read):
+    scene = Scene()
+    candidates = replace(scene.find(upstream=False), channels=list(scene.channels.values()))
+    view = View(brokers=scene.brokers)
+    chosen = Counter(forwarded(decide(candidates, view, scene.loads, Seq(n * events_per_read))) for n in range(600))
+    assert chosen == pytest.approx({1: 200, 2: 200, 3: 200}, abs=10)
 
 
 def test_long_polls_are_no_load():
