@@ -242,6 +242,33 @@ def test_a_broker_that_refuses_is_asked_again_later_and_a_response_ends_its_refu
     assert (asking.interval_ms, tracker.refusals, tracker.faulty, tracker.has_refusals) == (1000, {}, set(), False)
 
 
+def retries_while_loading(asking, count):
+    """Every broker refuses as a restarted controller does. Returns the ms from the first refusal to each retry."""
+    times_ms = []
+    for _ in range(len(asking.live) + count):
+        assert asking.fails(asking.ask(), "UNKNOWN_SERVER_ERROR", refused=True, is_fault=True)
+        if asking.tracker.are_refused(asking.live):
+            asking.tracker.mark_refused_by_all()
+        times_ms.append(asking.sent_ms)
+    assert asking.tracker.are_refused(asking.live), "no request waits for the retries"
+    return [time_ms - times_ms[0] for time_ms in times_ms[-count:]]
+
+
+@pytest.mark.parametrize("live", [(ONE,), (ONE, TWO, NodeId(3))])
+def test_idle_sidecar_soon_asks_a_loading_controller_again(live):
+    asking = Asking(*live, idle_interval_ms=None)
+    assert retries_while_loading(asking, 4) == [1000, 3000, 7000, 15_000]
+    assert asking.interval_ms >= 22_500
+
+
+def test_response_ends_the_refusals_of_a_loading_controller_at_all_brokers():
+    asking = Asking(ONE, TWO, idle_interval_ms=None)
+    retries_while_loading(asking, 2)
+    asking.responds(asking.ask())
+    assert (asking.tracker.refusals, asking.tracker.has_refusals) == ({}, False)
+    assert retries_while_loading(asking, 2) == [1000, 3000], "the next restart gets the same retries"
+
+
 def test_of_several_brokers_that_refuse_the_first_is_asked_again_first():
     asking = Asking(ONE, TWO)
     for _ in range(2):
