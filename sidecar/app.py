@@ -318,6 +318,7 @@ class App:
                 f"broker {n} has no port on listener {x.name}" for x in listeners for n in sorted(x.without_port)
             ],
             draining=self.draining,
+            given_up=self.driver.core.gate.given_up.for_any_write,
             needs_login=all(listener.lends_identity for listener in listeners),
         )
         if (warning := self._bootstrap_watch.warning) is not None:

@@ -12,7 +12,6 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping, Sequence
-from http import HTTPStatus
 from typing import Any, Final, TypeAlias
 
 import click
@@ -58,6 +57,8 @@ LATE_MS: Final = 1000
 """The output begins with a warning about each broker that has at least this lag. Healthy brokers of Kafka 3.9 lag by
 half of this time.
 """
+TENTHS_BELOW_MS: Final = 10_000
+"""A shorter lag is printed with tenths of a second."""
 LAG_VERDICT_S: Final = 2.5
 """The maximum time that the command waits to see whether a broker that lacks metadata records catches up. It allows for
 `LATE_MS` and one more probe.
@@ -236,9 +237,7 @@ def _refresh(admin: SidecarAdmin) -> None:
 
 
 def _get(admin: SidecarAdmin, part: str, query: str = "") -> Any:
-    code, document = admin.request(f"/{part}{query}")
-    if part == "recent" and code == HTTPStatus.NOT_FOUND:
-        return []  # The first release has no `/recent`.
+    _, document = admin.request(f"/{part}{query}")
     wanted = dict if part in ("head", "readyz") else list
     if not isinstance(document, wanted) or (isinstance(document, dict) and "error" in document):
         raise admin.not_a_sidecar_error()
@@ -360,18 +359,20 @@ def _warnings(brokers: Sequence[Row]) -> list[Text]:
     """
     failing = [row.get("node_id") for row in brokers if row.get("new_connections_fail")]
     given_up = [row.get("node_id") for row in brokers if row.get("given_up")]
-    responding = [row for row in brokers if row.get("visible_offset") is not None]
-    fenced = [row.get("node_id") for row in responding if row.get("state") == "fenced"]
+    fenced = [row for row in brokers if row.get("state") == "fenced"]
+    responding = [row.get("node_id") for row in fenced if row.get("visible_offset") is not None]
+    silent = [row.get("node_id") for row in fenced if row.get("visible_offset") is None]
     late = [row for row in brokers if _is_awaited(row) and _is_late(row)]
-    # The text says "at least", because the true lag may be higher until the broker has caught up once.
-    lag_s = min((row["lag_ms"] for row in late), default=0) // 1000
+    lag_ms = min((row.get("lag_at_least_ms", row["lag_ms"]) for row in late), default=0)
+    lag_s = lag_ms // 100 / 10 if lag_ms < TENTHS_BELOW_MS else lag_ms // 1000
     behind = f"at least {lag_s} s behind: recent metadata changes are missing there"
     return [
         Text(f"broker{'s' * (len(node_ids) > 1)} {_cell(node_ids)} {condition}", style="bold yellow")
         for node_ids, condition in (
             (failing, "up, but new connections fail"),
             (given_up, "given up: writes no longer wait, so acknowledged changes may be missing there"),
-            (fenced, "fenced by the controllers, but still responding"),
+            (responding, "fenced by the controllers, but still responding"),
+            (silent, "fenced by the controllers, and not responding"),
             ([row.get("node_id") for row in late], behind),
         )
         if node_ids
@@ -447,8 +448,6 @@ def _delays(brokers: Sequence[Row]) -> list[Text]:
 def _response_times(brokers: Sequence[Row], named_max: int) -> list[Text]:
     """Returns a line of output that lists the brokers with their response times. The line begins with the brokers that
     the sidecar currently avoids for metadata reads. The other brokers follow, slowest first.
-
-    Returns no line for an older sidecar, which reports neither response times nor avoided brokers.
     """
     known = [row for row in brokers if row.get("response_ms") is not None or row.get("avoided")]
     known.sort(key=lambda row: (not row.get("avoided"), -(row.get("response_ms") or 0)))
@@ -459,7 +458,10 @@ def _response_times(brokers: Sequence[Row], named_max: int) -> list[Text]:
 def _response_time(broker: Row) -> str:
     response_ms = broker.get("response_ms")
     duration = "unknown" if response_ms is None else f"{response_ms} ms"
-    return f"{duration} at broker {broker.get('node_id')}" + (" (reads avoid it)" if broker.get("avoided") else "")
+    slow_ms = broker.get("slow_response_ms")
+    cause = "" if slow_ms is None else f" after {slow_ms} ms"
+    avoided = f" (reads avoid it{cause})" if broker.get("avoided") else ""
+    return f"{duration} at broker {broker.get('node_id')}{avoided}"
 
 
 def _held_columns(held: Sequence[Row], sessions: Sequence[Row]) -> Mapping[str, str]:

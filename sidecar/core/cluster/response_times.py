@@ -48,12 +48,14 @@ class _History:
         held_down_until_ms: a quick probe ends the overload only after this time.
         next_comparison_ms: the earliest time at which a slow read may start the next comparison.
         lowest_ms: the response time of the quickest probe on this connection.
+        slow_ms: the response time of the latest slow probe, or the age at which a probe was found overdue.
     """
 
     slow_probes: int = 0
     held_down_until_ms: float = -inf
     next_comparison_ms: float = -inf
     lowest_ms: float = inf
+    slow_ms: float = 0.0
 
 
 class ResponseTimes:
@@ -108,6 +110,7 @@ class ResponseTimes:
                 self.overloaded.discard(node_id)
             return
         history.slow_probes += 1
+        history.slow_ms = now_ms - sent_ms
         if history.slow_probes > 1:
             self.overloaded.add(node_id)
             history.held_down_until_ms = now_ms + HOLD_DOWN_MS
@@ -140,7 +143,7 @@ class ResponseTimes:
         overdue = []
         while self.wakeup_ms() <= now_ms:
             node_id = next(iter(self._on_time))
-            del self._on_time[node_id]
+            self._histories[node_id].slow_ms = now_ms - self._on_time.pop(node_id)
             self.overloaded.add(node_id)
             overdue.append(node_id)
         return overdue
@@ -160,6 +163,15 @@ class ResponseTimes:
         if node_id not in self._latest_ms:
             return None
         return max(self._latest_ms[node_id], now_ms - self._sent_ms.get(node_id, now_ms))
+
+    def slow_response_ms(self, node_id: NodeId, now_ms: float) -> float | None:
+        """Returns the response time because of which a broker counts as overloaded, or None if it is not overloaded.
+
+        The broker's later probes may have been quick (see `HOLD_DOWN_MS`).
+        """
+        if node_id not in self.overloaded:
+            return None
+        return max(self._histories[node_id].slow_ms, now_ms - self._sent_ms.get(node_id, now_ms))
 
     def all_exceed(self, limit_ms: float, now_ms: float) -> bool:
         """Returns whether every broker's `response_ms` is above ``limit_ms``. Returns False if no broker has responded

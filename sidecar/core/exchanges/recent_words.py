@@ -113,7 +113,7 @@ def _subject(request: RecentRead | RecentWrite) -> str:
 
 
 def _of_client(client_id: str | None) -> str:
-    return f" of client {_name(client_id)}" if client_id else ""
+    return f" of client {client_name(client_id)}" if client_id else ""
 
 
 def _requirement(read: RecentRead) -> str:
@@ -144,7 +144,9 @@ def _source(read: RecentRead) -> str:
     eligible_ms = read.decided_ms - read.waited_ms
     name = api_name(write.api_key)
     whose = (
-        f"this client's {name}" if write.client_id == read.client_id else f"{name} of client {_name(write.client_id)}"
+        f"this client's {name}"
+        if write.client_id == read.client_id
+        else f"{name} of client {client_name(write.client_id)}"
     )
     return f"because of {whose} {_ms(max(0.0, eligible_ms - write.at_ms))} earlier"
 
@@ -219,8 +221,8 @@ def _checks_tokens(read: RecentRead) -> bool:
     return read.node_id == read.own_node_id and broker is not None and broker.carries_state
 
 
-def _name(client_id: str) -> str:
-    """Returns a client id in a form that is safe to print in a terminal. A client id may contain any characters."""
+def client_name(client_id: str) -> str:
+    """Returns a client id in a form that is safe in a terminal, a log or a page. It may contain any characters."""
     return client_id if client_id.isprintable() else f"'{one_line(client_id)}'"
 
 

@@ -15,6 +15,8 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
+from tidegate.sidecar.core.exchanges.recent_words import client_name
+
 log = logging.getLogger("tidegate.sidecar")
 
 REPEAT_S: Final = 60.0
@@ -132,9 +134,9 @@ class LogThrottle:
                     del self._lines[cause]
         self.log(logger, level, text, subject=subject)
 
-    def warn(self, peer: str, text: str) -> None:
+    def warn(self, peer: str, text: str, client_id: str = "") -> None:
         """Logs a warning about a client's connection. The same warning about another connection from the same host
-        counts as a repeat.
+        counts as a repeat, whatever its client id.
         """
         host = host_of(peer)
         cause = host, text
@@ -145,7 +147,7 @@ class LogThrottle:
                 cause = "", ""
             else:
                 self._client_lines[host] += 1
-        self.log(log, logging.WARNING, f"connection from {peer} {text}", cause)
+        self.log(log, logging.WARNING, f"{connection_name(peer, client_id)} {text}", cause)
 
     def close(self) -> None:
         """Stops the timer, and logs the repeat counts that have not been logged yet."""
@@ -196,6 +198,12 @@ class LogThrottle:
             else:
                 del self._lines[cause]
         self._recovered &= {line.subject for line in self._lines.values()}
+
+
+def connection_name(peer: str | None, client_id: str) -> str:
+    """Returns the words with which a warning names a client. ``peer`` is None if the client has disconnected."""
+    name = "a closed connection" if peer is None else f"connection from {peer}"
+    return f"{name} (client {client_name(client_id)})" if client_id else name
 
 
 def host_of(peer: str) -> str:

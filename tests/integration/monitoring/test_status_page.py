@@ -1,6 +1,7 @@
 """The page at `/` of the admin listener in a real browser."""
 
 import asyncio
+import re
 from importlib.metadata import version
 from pathlib import Path
 
@@ -26,6 +27,8 @@ pytestmark = pytest.mark.slow
 
 STATE = "document.getElementById('state').textContent"
 TEXT = "document.getElementById('main').innerText"
+TONE = "document.getElementById('state').dataset.tone"
+NOTICE = "document.getElementById('notice').innerText"
 AWAY = "net::ERR_"
 """The browser itself reports each request that nobody answers."""
 BROKEN_NUMBERS = r"""(() => {
@@ -69,24 +72,140 @@ async def test_the_page_follows_the_sidecar_through_a_restart() -> None:
         assert [error for error in browser.errors if AWAY not in error] == []
 
 
-async def test_the_page_asks_for_the_token(tmp_path: Path) -> None:
+@pytest.mark.parametrize("right", ["open sesame", "Sesam, öffne dich"])
+async def test_the_page_asks_for_the_token(tmp_path: Path, right) -> None:
     file = tmp_path / "token"
-    file.write_text("open sesame")
+    file.write_text(right, encoding="utf-8")
     async with FakeCluster(1) as cluster, Browser.start() as browser:
         config = settings(cluster.brokers[1].address)
         admin = config.admin.model_copy(update={"token_file": file})
+
+        async def enter(token):
+            await browser.until("document.activeElement?.id === 'token'")
+            await browser.send("Input.insertText", text=token)
+            await browser.evaluate("document.querySelector('#login button').click()")
+
         async with running(config.model_copy(update={"admin": admin})) as sidecar:
             await sidecar.ready()
+            for wrong in ("wrong", "\u043epen sesame", "\u201copen sesame\u201d", "a\vb", "long" * 50_000):
+                await browser.open(f"http://{config.admin.bind}/")
+                await enter(wrong)
+                await browser.until("document.getElementById('refused').checkVisibility()")
+                assert await browser.evaluate(STATE) == "Locked"
+            await enter(right)
+            await browser.until(f"{STATE} === 'Guarantee full'")
+            assert all(re.search("status of (400|401|431)", error) for error in browser.errors), browser.errors
+
+
+async def lower_bounds_ms(browser):
+    """Waits for the late broker's banner and row, and returns the two times that they state."""
+    await browser.until(rf"/at least [\d.]+\sm?s behind/.test({NOTICE}) && /at least [\d.]+\sm?s later/.test({TEXT})")
+    found = re.findall(r"at least (?:(\d\.\d)\ss|(\d{3})\sms) ", await browser.evaluate("document.body.innerText"))
+    return [1000 * float(seconds) if seconds else int(ms) for seconds, ms in found]
+
+
+async def test_the_stated_delay_is_not_above_the_true_delay():
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        backend.broker(3).replay_delay_ms = 1500
+        config = settings(cluster={"bootstrap_servers": backend.bootstrap_servers.split(",")})
+        async with running(config) as sidecar:
+            await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            for token, outcome in (
-                ("wrong", "!document.getElementById('refused').hidden"),
-                ("open sesame", f"{STATE} === 'Guarantee full'"),
-            ):
-                await browser.until("document.activeElement?.id === 'token'")
-                await browser.send("Input.insertText", text=token)
-                await browser.evaluate("document.querySelector('#login button').click()")
-                await browser.until(outcome)
-            assert all("401" in error for error in browser.errors), browser.errors
+            assert [500 <= ms <= 1500 for ms in await lower_bounds_ms(browser)] == [True, True]
+            shown = await browser.evaluate("[1599, 9999, 10999].flatMap((ms) => [age(ms), atLeast(ms)]).join()")
+            assert shown.replace("\xa0", " ") == "1.6 s,at least 1.5 s,10 s,at least 9.9 s,11 s,at least 10 s"
+            assert browser.errors == []
+
+
+@pytest.mark.kafka
+async def test_late_and_dead_broker_of_real_kafka(kafka):
+    late = kafka.lagging_broker
+    kafka.lag(1500)
+    async with Browser.start() as browser:
+        config = settings(cluster={"bootstrap_servers": kafka.bootstrap.split(",")})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Broker {late} behind'")
+            # A record that just misses a delayed Fetch response has to wait for the next one.
+            assert [500 <= ms <= 2 * 1500 for ms in await lower_bounds_ms(browser)] == [True, True]
+            assert (await browser.evaluate(TEXT)).count("later than the fastest broker\n") == 1
+            await asyncio.to_thread(kafka.kill, late)
+            await browser.until(f"{NOTICE}.includes('Broker {late} is fenced by the controllers, and not responding')")
+            assert await browser.evaluate(TONE) == "warn"
+            assert browser.errors == []
+
+
+async def test_a_dead_broker_keeps_its_notice_when_it_is_fenced():
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Guarantee full'")
+            await cluster.brokers[2].stop()
+            await browser.until(f"{NOTICE}.includes('Broker 2 is down') && {TONE} === 'warn'")
+            cluster.fenced = {2}
+            cluster.commit()
+            await browser.until(f"{NOTICE}.includes('Broker 2 is fenced by the controllers, and not responding')")
+            assert await browser.evaluate(f"[{STATE}, {TONE}]") == ["Broker 2 fenced", "warn"]
+            cluster.fenced = set()
+            await cluster.brokers[2].start()
+            cluster.commit()
+            await browser.until(f"{STATE} === 'Guarantee full' && {NOTICE} === ''")
+
+
+async def test_a_broker_that_is_quick_again_shows_why_it_is_still_avoided(monkeypatch):
+    monkeypatch.setattr("tidegate.sidecar.core.cluster.response_times.HOLD_DOWN_MS", 600_000)
+    second = "document.querySelectorAll('.response')[1]?.innerText"
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        with Gateway({node_id: broker.address for node_id, broker in cluster.brokers.items()}) as gateway:
+            config = settings(gateway.nodes[1])
+            async with running(config) as sidecar:
+                await sidecar.ready()
+                await browser.open(f"http://{config.admin.bind}/")
+                gateway.delay(2, 200)
+                await browser.until(rf"/^\d{{3}}\sms\savoided/.test({second})")
+                probes = len(cluster.brokers[2].asked_for(ApiKey.API_VERSIONS))
+                await until(lambda: len(cluster.brokers[2].asked_for(ApiKey.API_VERSIONS)) > probes + 2)
+                gateway.delay(2, 0)
+                await browser.until(rf"/^\d\.\d\sms\savoided after \d{{2,}}\sms$/.test({second})")
+                assert browser.errors == []
+
+
+async def test_a_paused_page_says_since_when():
+    async with FakeCluster(1) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Guarantee full'")
+            # The reports that are on their way at the click must not make the page look live again.
+            await browser.evaluate("refresh().then(() => { window.arrived = true }); at('pause').click()")
+            await browser.until("window.arrived")
+            assert re.match(r"Paused since \d+:\d\d:\d\d", await browser.evaluate(STATE))
+            assert await browser.evaluate(f"[{TONE}, document.title.split(' ')[0]]") == ["quiet", "Paused"]
+            await browser.evaluate("at('pause').click()")
+            await browser.until(f"{STATE} === 'Guarantee full'")
+            assert browser.errors == []
+
+
+async def test_a_waiting_client_cannot_reverse_its_row():
+    held = "document.getElementById('held').innerText"
+    async with FakeCluster(1) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address, consistency={**PATIENT, "level": "linearizable"})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Guarantee full'")
+            cluster.commit(seen_by=())
+            async with await RawConnection.open(sidecar.bootstrap, client_id="app\u202e1") as client:
+                read = asyncio.create_task(client.ask(ALL_TOPICS, MetadataResponse))
+                await browser.until(f"{held}.includes('Metadata')")
+                shown = await browser.evaluate(held)
+                cluster.commit()
+                await read
+            assert "Metadata of client 'app\\u202e1' waits" in shown
 
 
 async def test_a_broker_that_is_always_late_is_not_up_to_date() -> None:
@@ -96,7 +215,7 @@ async def test_a_broker_that_is_always_late_is_not_up_to_date() -> None:
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(rf"/up to date[^]*\d{{3}}\sms late/.test({TEXT})")
+            await browser.until(rf"/up to date[^]*at least \d{{3}}\sms late/.test({TEXT})")
             bars = "[...document.querySelectorAll('.history i')].filter((bar) => bar.offsetHeight)"
             assert await browser.evaluate(f"{bars}.map((bar) => bar.dataset.tone).at(-1)") == "warn"
             assert browser.errors == []
@@ -111,7 +230,7 @@ async def test_slow_broker_is_marked():
                 await sidecar.ready()
                 await browser.open(f"http://{config.admin.bind}/")
                 gateway.delay(2, 200)
-                await browser.until(rf"/^[\d.]+\sms\|[2-9]\d\d\sms\savoided$/.test({responses})")
+                await browser.until(rf"/^[\d.]+\sms\|[2-9]\d\d\sms\savoided after \d+\sms$/.test({responses})")
                 gateway.delay(2, 0)
                 await browser.until(f"!{TEXT}.includes('avoid')")
                 assert browser.errors == []
@@ -164,6 +283,7 @@ async def test_given_up_broker_and_recovery():
             for number in range(4):
                 await asyncio.to_thread(raw_topics.create, first, f"missing-{number}", [1])
             await browser.until(f"{STATE} === 'Broker 3 given up'")
+            await browser.until(f"{NOTICE}.includes('writes no longer wait for broker 3')")
             await browser.until(f"{TEXT}.includes('4 writes returned before')")
             assert await browser.evaluate(last_tone) == "warn"
             assert "no stale read" not in await browser.evaluate(TEXT)

@@ -35,12 +35,10 @@ def test_json_output(address: str) -> None:
     }
 
 
-def test_a_sidecar_of_the_first_release_has_no_recent_reads():
+def test_a_server_without_one_of_the_reports_is_refused():
     with http_server({path: body for path, body in RESPONSES.items() if path != "/recent"}) as admin:
-        page, line = run("--admin", admin), run("--admin", admin, "--json")
-    assert (page.exit_code, line.exit_code) == (0, 0)
-    assert "metadata offset: 41" in page.stdout
-    assert json.loads(line.stdout)["recent"] == []
+        result = run("--admin", admin)
+    assert (result.exit_code, result.stdout) == (3, "")
 
 
 def test_page_of_a_sidecar() -> None:
@@ -94,11 +92,17 @@ def test_response_times_are_limited():
     assert "2 ms at broker 2 and 2 more" in " ".join(shown.split())
 
 
-def test_older_sidecar_has_no_times():
-    with http_server(RESPONSES) as admin:
-        result = run("--admin", admin)
-    assert result.exit_code == 0
-    assert "Response time" not in result.stdout
+def test_warnings_agree_with_the_page():
+    brokers = [
+        {**BROKER, "avoided": True, "response_ms": 2.3, "slow_response_ms": 48.0},
+        {**BROKER, "node_id": 2, "lag_ms": 1640, "lag_at_least_ms": 1390},
+        {**BROKER, "node_id": 3, "state": "fenced", "visible_offset": None},
+    ]
+    with http_server({**RESPONSES, "/brokers": brokers}) as admin:
+        shown = run("--admin", admin).stdout
+    assert "2.3 ms at broker 1 (reads avoid it after 48.0 ms)" in shown
+    assert "broker 2 at least 1.3 s behind" in shown
+    assert "broker 3 fenced by the controllers, and not responding" in shown
 
 
 def test_brokers_fit_into_80_columns(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -263,4 +267,4 @@ async def test_lag_that_was_just_found_is_named():
         known = sidecar.app.driver.core.cluster
         await until(lambda: known.lag(known.view.brokers[2]).records == 32)
         result = await asyncio.to_thread(run, "--admin", str(sidecar.app.config.admin.bind))
-    assert re.match(r"broker 2 at least \d+ s behind: .*\nready, guarantee full\n", result.stdout)
+    assert re.match(r"broker 2 at least [\d.]+ s behind: .*\nready, guarantee full\n", result.stdout)

@@ -41,3 +41,13 @@ def reported_lag(cluster: Cluster, broker: Broker, now_ms: float) -> Lag:
         # The broker has reached the current head of the log. Even on an idle log, the head is at most `NOOP_MS` old.
         at_most_ms = min(at_most_ms, NOOP_MS)
     return Lag(lag.records, delay_ms) if lag.ms < delay_ms <= at_most_ms else lag
+
+
+def lag_at_least_ms(cluster: Cluster, broker: Broker, now_ms: float) -> float:
+    """Returns the part of a broker's reported lag that the sidecar has observed.
+
+    A measurement adds up to half of `NOOP_MS` as an estimate for the time between two probes. The typical delay has no
+    such estimate.
+    """
+    lag_ms = reported_lag(cluster, broker, now_ms).ms
+    return max(lag_ms - NOOP_MS / 2, min(lag_ms, cluster.typical_delay_ms(broker, now_ms) or 0.0))

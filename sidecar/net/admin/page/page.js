@@ -16,6 +16,8 @@ const FAR_BEHIND_MS = 1000;
 const IDLE_RECORD_MS = 500;
 const TONES = { error: "bad", close: "bad", unproven: "warn", given_up: "warn", stalled: "warn" };
 const TOKEN = "tidegate-admin-token";
+// The sidecar responds with these statuses if an admin token has a control character, or is too long for a header.
+const MALFORMED_HEADER = [400, 431];
 const GUARANTEES = new Map([
   ["full", "The guarantee is full: the sidecar can check whether each broker has the latest metadata."],
   ["degraded", "The guarantee is degraded: the sidecar can check the brokers only in part, so some metadata reads may be stale."],
@@ -53,13 +55,23 @@ class NeedsToken extends Error {}
 
 // Reports
 
+// A browser sends each character of a header as one byte, and the sidecar expects the admin token in UTF-8.
+function authorization(token) {
+  const bytes = Array.from(new TextEncoder().encode(token), (byte) => String.fromCharCode(byte)).join("");
+  try {
+    return new Headers({ Authorization: `Bearer ${bytes}` });
+  } catch {
+    throw new NeedsToken();
+  }
+}
+
 async function get(path) {
   const token = sessionStorage.getItem(TOKEN);
   const response = await fetch(path, {
-    headers: token === null ? {} : { Authorization: `Bearer ${token}` },
+    headers: token === null ? {} : authorization(token),
     signal: AbortSignal.timeout(TIMEOUT_MS),
   });
-  if (response.status === 401) throw new NeedsToken();
+  if (response.status === 401 || (token !== null && MALFORMED_HEADER.includes(response.status))) throw new NeedsToken();
   if (path === "/metrics") return response.text();
   const report = await response.json();
   if (report.error) throw new Error(report.error);
@@ -77,14 +89,17 @@ async function getAll() {
 }
 
 async function refresh() {
-  let reports;
+  let reports, failure;
   try {
     reports = await getAll();
-    lastAnswer = Date.now();
   } catch (error) {
-    if (error instanceof NeedsToken) askForToken();
-    else showFailure(error);
+    failure = error;
   }
+  // The user may have pressed Pause while the reports were on their way.
+  if (paused) return;
+  if (reports) lastAnswer = Date.now();
+  else if (failure instanceof NeedsToken) askForToken();
+  else showFailure(failure);
   schedule(INTERVAL_MS);
   if (reports) show(reports);
 }
@@ -99,7 +114,7 @@ function schedule(delayMs) {
 function show(reports) {
   at("login").hidden = at("notice").hidden = true;
   at("main").hidden = at("pause").hidden = false;
-  at("main").classList.remove("stale");
+  at("main").classList.remove("stale", "paused");
   showReadiness(reports["/readyz"], reports["/brokers"], reports["/head"]);
   showWaits(reports["/metrics"]);
   showTokens(reports["/metrics"], reports["/brokers"]);
@@ -125,6 +140,11 @@ function showFailure(error) {
   at("main").classList.add("stale");
 }
 
+function showPaused() {
+  showState(`Paused since ${new Date().toLocaleTimeString()}`, "quiet");
+  at("main").classList.add("paused");
+}
+
 function notice(text) {
   if (at("notice").textContent !== text) at("notice").textContent = text;
   at("notice").hidden = text === "";
@@ -141,8 +161,8 @@ function askForToken() {
 
 function showReadiness({ ready, guarantee, reasons }, brokers, head) {
   const givenUp = brokers.filter((broker) => broker.given_up);
-  // A fenced broker that does not respond, as during a restart, has no clients and needs no warning.
-  const fenced = brokers.filter((broker) => broker.state === "fenced" && broker.visible_offset !== null);
+  const fenced = brokers.filter((broker) => broker.state === "fenced");
+  const down = brokers.filter((broker) => broker.state === "down");
   const late = brokers.filter((broker) => broker.state === "up" && !broker.given_up && broker.lag_ms >= FAR_BEHIND_MS);
   const failing = brokers.filter((broker) => broker.new_connections_fail);
   if (!ready) showState("Not ready", "bad");
@@ -150,21 +170,21 @@ function showReadiness({ ready, guarantee, reasons }, brokers, head) {
   else if (guarantee !== "full") showState(`Guarantee ${guarantee}`, guarantee === "degraded" ? "warn" : "bad");
   else if (givenUp.length) showState(`${named(givenUp)} given up`, "warn");
   else if (fenced.length) showState(`${named(fenced)} fenced`, "warn");
+  else if (down.length) showState(`${named(down)} down`, "warn");
   else if (late.length) showState(`${named(late)} behind`, "warn");
   else if (head.pending) showState("Checking", "quiet");
   else showState("Guarantee full", "good");
   at("meaning").textContent = GUARANTEES.get(guarantee) ?? "";
   const lines = [...reasons, ...downLines(brokers, reasons)];
-  if (givenUp.length) {
-    lines.push(`${named(givenUp)} did not catch up with the metadata log in time, so the sidecar has stopped waiting (“given up”).`
-      + " Acknowledged changes may be missing there.");
+  const responding = fenced.filter((broker) => broker.visible_offset !== null);
+  const silent = fenced.filter((broker) => broker.visible_offset === null);
+  if (responding.length) {
+    lines.push(`${namedAre(responding)} fenced by the controllers, but still responding. Check the connection to the controllers.`);
   }
-  if (fenced.length) {
-    lines.push(`${named(fenced)} ${fenced.length === 1 ? "is" : "are"} fenced by the controllers, but still responding. Check the connection to the controllers.`);
-  }
+  if (silent.length) lines.push(`${namedAre(silent)} fenced by the controllers, and not responding.`);
   if (late.length) {
-    const lag = age(Math.min(...late.map((broker) => broker.lag_ms)));
-    lines.push(`${named(late)} ${late.length === 1 ? "is" : "are"} at least ${lag} behind, so recent metadata changes are missing there.`);
+    const lag = atLeast(Math.min(...late.map((broker) => broker.lag_at_least_ms)));
+    lines.push(`${namedAre(late)} ${lag} behind, so recent metadata changes are missing there.`);
   }
   notice(lines.join("\n"));
 }
@@ -173,11 +193,10 @@ function showReadiness({ ready, guarantee, reasons }, brokers, head) {
 function downLines(brokers, reasons) {
   const down = brokers.filter((broker) => broker.state !== "up" && broker.reason && !broker.new_connections_fail);
   const causes = [...new Set(down.map((broker) => broker.reason))].filter((cause) => !reasons.some((reason) => reason.includes(cause)));
-  return causes.slice(0, NAMED_MAX).map((cause) => {
-    const alike = down.filter((broker) => broker.reason === cause);
-    return `${named(alike)} ${alike.length === 1 ? "is" : "are"} down: ${cause}`;
-  });
+  return causes.slice(0, NAMED_MAX).map((cause) => `${namedAre(down.filter((broker) => broker.reason === cause))} down: ${cause}`);
 }
+
+const namedAre = (brokers) => `${named(brokers)} ${brokers.length === 1 ? "is" : "are"}`;
 
 function named(brokers) {
   if (brokers.length > NAMED_MAX) return count(brokers.length, "broker");
@@ -299,7 +318,8 @@ function showBrokers(brokers, head) {
     brokers.length > BROKERS_MAX && `The table has only the ${BROKERS_MAX} of ${brokers.length} brokers that have a problem or are furthest behind.`,
     brokers.some((broker) => broker.lag_relative) && "Lags are relative to the most advanced broker, so they omit any lag that all brokers share.",
     `The bars show how much later than the fastest broker each broker got changes in the last 15\u00a0minutes. A full bar is ${age(full)}.`,
-    shown.some((broker) => broker.avoided) && "Reads avoid a broker that is down, or that responds much more slowly than the others.",
+    shown.some((broker) => broker.avoided) && "Reads avoid a broker that is down, or that has repeatedly responded much more slowly than the others."
+      + " They keep avoiding it for a few seconds after its last slow response.",
   ].filter(Boolean).join("\n");
 }
 
@@ -315,10 +335,9 @@ function describeHead(head, brokers) {
 const urgency = (broker) => 2 * broker.given_up + (broker.avoided || broker.new_connections_fail || broker.state !== "up");
 const lateness = (broker) => Math.max(broker.lag_ms, broker.delay_ms ?? 0);
 
-function showResponse(cell, { response_ms: ms, avoided }) {
-  if (ms === null) cell.textContent = "–";
-  else cell.textContent = ms < 10 ? `${ms.toFixed(1)}\u00a0ms` : age(ms);
-  if (avoided) cell.append(element("strong", {}, "avoided"));
+function showResponse(cell, { response_ms: ms, avoided, slow_response_ms: slowMs }) {
+  cell.textContent = ms === null ? "–" : responseTime(ms);
+  if (avoided) cell.append(element("strong", {}, slowMs === null ? "avoided" : `avoided after ${responseTime(slowMs)}`));
   cell.dataset.tone = avoided ? "warn" : "quiet";
 }
 
@@ -346,7 +365,8 @@ function lagOf(broker) {
   if (broker.new_connections_fail) faults.push("new connections fail");
   if (faults.length) return [[...faults, ...lag].join(", "), "bad"];
   // A broker that gets every change a little late has no lag most of the time, so its typical delay is shown instead.
-  if (broker.delay_ms > LATE_MS && broker.lag_ms < 2 * broker.delay_ms) return [`${age(broker.delay_ms)} later than the fastest broker`, "warn"];
+  // Each sample of the delay is a lower bound, and on a quiet cluster even many samples stay well below the true delay.
+  if (broker.delay_ms > LATE_MS && broker.lag_ms < 2 * broker.delay_ms) return [`${atLeast(broker.delay_ms)} later than the fastest broker`, "warn"];
   if (broker.lag_records === null) return ["unknown", "quiet"];
   if (broker.lag_records === 0) return [broker.lag_relative ? "not behind the others" : "up to date", "quiet"];
   // Healthy brokers of Kafka 3.9 and 4.0 learn of a commit only with the next record.
@@ -356,7 +376,7 @@ function lagOf(broker) {
 function showHeld(held) {
   at("held").replaceChildren(...held.slice(0, HELD_MAX).map((read, index) => element("li", {},
     element("time", {}, `Has waited ${age(read.held_ms)}`),
-    element("div", {}, element("b", {}, read.api), read.client_id ? ` of client ${read.client_id}` : "", ` waits for ${awaited(read)}.`,
+    element("div", {}, element("b", {}, read.api), read.client_name ? ` of client ${read.client_name}` : "", ` waits for ${awaited(read)}.`,
     element("span", {}, `${newReason(held, index)}${lacking(read.brokers)} Timeout in ${age(read.deadline_ms)}.`)))));
   if (held.length > HELD_MAX) at("held").append(empty(`and ${number(held.length - HELD_MAX)} more`));
   if (!held.length) at("held").append(empty("No request is waiting."));
@@ -460,12 +480,16 @@ const average = (seconds, times) => (times ? milliseconds((1000 * seconds) / tim
 // are also printed in terminals.
 const unbroken = (text) => text.replace(/(\d) (?=\d{3}\b)/g, "$1\u202f").replace(/(\d) (?=(ms|s|h)\b)/g, "$1\u00a0");
 
-function age(ms) {
-  if (ms < 1000) return `${number(ms)}\u00a0ms`;
+function age(ms, round = Math.round) {
+  if (ms < 1000) return `${number(round(ms))}\u00a0ms`;
+  if (round(ms / 100) < 100) return `${(round(ms / 100) / 10).toFixed(1)}\u00a0s`;
   const units = [["s", 1000, 120], ["min", 60_000, 120], ["h", 3_600_000, 48], ["days", 86_400_000, Infinity]];
   const [unit, length] = units.find(([, each, most]) => ms < each * most);
-  return `${number(ms / length)}\u00a0${unit}`;
+  return `${number(round(ms / length))}\u00a0${unit}`;
 }
+
+const atLeast = (ms) => `at least ${age(ms, Math.floor)}`;
+const responseTime = (ms) => (ms < 10 ? `${ms.toFixed(1)}\u00a0ms` : age(ms));
 
 function element(name, properties = {}, ...children) {
   const made = Object.assign(document.createElement(name), properties);
@@ -485,6 +509,8 @@ at("pause").addEventListener("click", () => {
   paused = !paused;
   at("pause").textContent = paused ? "Resume" : "Pause";
   at("pause").setAttribute("aria-pressed", paused);
+  if (paused) showPaused();
+  else showState("Connecting", "quiet");
   schedule(0);
 });
 at("login").addEventListener("submit", (event) => {

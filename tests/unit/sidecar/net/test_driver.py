@@ -199,7 +199,7 @@ async def test_refusal_lists_our_ports(network, caplog):
         assert body["error_code"]
         assert [(each["broker_id"], each["port"]) for each in body["brokers"]] == [(1, first), (2, first + 1)]
         assert sidecar.counters.held_seconds[ApiKey.DESCRIBE_CLUSTER].total == about(0.2, 0.001)
-    assert f"client {PEER}: DescribeCluster request failed: " in caplog.text
+    assert f"connection from {PEER}: DescribeCluster request failed: " in caplog.text
     assert "was closed" not in caplog.text
 
 
@@ -240,7 +240,7 @@ async def test_given_up_brokers_are_named(network, caplog, late, names):
         await sidecar.create_topic()
         assert sidecar.counters.given_up == {(node_id, "late"): 1 for node_id in late}
     why = "not caught up within consistency.wait_timeout_ms"
-    assert f"the response to CreateTopics did not wait for {names}: {why}" in caplog.messages
+    assert f"connection from {PEER}: the response to CreateTopics did not wait for {names}: {why}" in caplog.messages
 
 
 @pytest.mark.parametrize("quorum", ["lacking", "refused"])
