@@ -15,6 +15,9 @@ class KnownLog:
     Attributes:
         topics: the topics that are not new. A Metadata response is not delayed for them.
         highest_offsets: the highest metadata offset that each broker has reported, across its restarts.
+        applied_offsets: the highest offset that each broker is known to have applied, across its possible restarts. A
+            broker that has only paused keeps what it has applied. A restarted broker applies the log up to its own new
+            registration before it serves a client.
         offset_regression: set when a broker has come back with a lower offset than before. It holds the sequence number
             of that event, and the highest offset of any broker until then. The next confirmed log head decides whether
             the log is new. If DescribeQuorum is refused, the regression alone means that the log is new.
@@ -26,12 +29,17 @@ class KnownLog:
     def __init__(self) -> None:
         self.topics = KnownTopics()
         self.highest_offsets: dict[NodeId, Offset] = {}
+        self.applied_offsets: dict[NodeId, Offset] = {}
         self.offset_regression: tuple[Seq, Offset] | None = None
         self.timed_out_at: dict[NodeId, Seq] = {}
 
     def record_position(self, node_id: NodeId, offset: Offset) -> None:
         """Records a metadata offset that a broker has reported, if it is the broker's highest offset so far."""
         self.highest_offsets[node_id] = max(offset, self.highest_offsets.get(node_id, UNKNOWN_OFFSET))
+
+    def record_applied(self, node_id: NodeId, offset: Offset) -> None:
+        """Records that a broker has applied the metadata log up to ``offset``."""
+        self.applied_offsets[node_id] = max(offset, self.applied_offsets.get(node_id, UNKNOWN_OFFSET))
 
     def check_for_regression(self, node_id: NodeId, offset: Offset, now: Seq) -> None:
         """Checks whether a broker reports a lower metadata offset after a possible restart than before. If so, sets

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from enum import Enum
 
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
+from tidegate.sidecar.core.cluster.known_log import KnownLog
 from tidegate.sidecar.core.cluster.view import Broker, Head
 from tidegate.sidecar.core.sessions.bounds import GONE, NO_PROCESSES, Bound, WaitReason
 
@@ -58,7 +59,7 @@ class Session:
         """
         self._config_writes.setdefault(node_id, Bound()).after_head(seq, WaitReason.OWN_WRITE, effective=True)
 
-    def has_config_write_missing_at(self, broker: Broker) -> bool:
+    def has_config_write_missing_at(self, broker: Broker, log: KnownLog) -> bool:
         """Returns whether this broker possibly still lacks a config change that the session has made.
 
         The session's latest change of this broker's configs counts, and so does its latest change of the default
@@ -66,8 +67,10 @@ class Session:
 
         A write whose offset is not known yet counts as missing.
         """
-        writes = (self._config_writes.get(key) for key in (broker.node_id, None))
-        return any(write is not None and not write.is_met_by(broker) for write in writes)
+        # `Broker.effective` is not enough, because it is forgotten whenever the broker misses a probe.
+        applied = max(broker.effective, log.applied_offsets.get(broker.node_id, UNKNOWN_OFFSET))
+        writes = (self._config_writes[key] for key in (broker.node_id, None) if key in self._config_writes)
+        return any(not write.is_shown_by(broker) or applied < write.applied_for_all_reads for write in writes)
 
     def resolve_head(self, head: Head) -> None:
         """Replaces the session's placeholders for the log head by the offset of ``head``. A placeholder stays if it was

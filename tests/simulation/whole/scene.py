@@ -45,7 +45,7 @@ class ScriptedCluster(logging.Handler):
         self.admin = await self.connect("client", route=DIRECT, node_id=1, mechanism=PLAIN)
         await self.admin.ask(*map(create_scram_user, users))
 
-    async def start_sidecar(self, security=None, *, late_s=5, **consistency):
+    async def start_sidecar(self, security=None, *, late_s=5, has_reader=True, **consistency):
         """Starts the sidecar, by default as alice, and a client that keeps reading at a prompt broker."""
         await asyncio.sleep(1)
         self.cluster.backend.broker(LATE).replay_delay_ms = round(1000 * late_s)
@@ -56,7 +56,8 @@ class ScriptedCluster(logging.Handler):
             await client.open((bind.host, bind.port))
             brokers = (await client.ask(READ))["brokers"]
         self.addresses[THROUGH] = {each["node_id"]: (each["host"], each["port"]) for each in brokers}
-        self.stack.callback(asyncio.create_task(self._keep_reading()).cancel)
+        if has_reader:
+            self.stack.callback(asyncio.create_task(self._keep_reading()).cancel)
         await asyncio.sleep(late_s + 1)
 
     async def _keep_reading(self):

@@ -99,6 +99,40 @@ async def test_write_before_broker_got_stuck(scene):
         assert register.value_in(await client.ask(register.read())) == 1
 
 
+@pytest.mark.parametrize("write_barrier", ["auto", "on_use", "visible", "none"])
+@pytest.mark.parametrize("pause_s", [0, 3])
+@pytest.mark.parametrize("name", [str(LATE), ""], ids=["its configs", "defaults"])
+@scripted
+async def test_broker_that_has_long_had_the_write_answers(scene, name, pause_s, write_barrier):
+    register = BrokerConfig(LATE)
+    await scene.start_cluster()
+    await scene.start_sidecar(late_s=0.3, has_reader=False, write_barrier=write_barrier)
+    await (await scene.connect("alice")).ask(altering(name))
+    await asyncio.sleep(3)
+    with scene.cluster.stuck(LATE):
+        scene.cluster.ports[LATE].pause()
+        # The sidecar notices a pause only if a probe is due meanwhile.
+        scene.app.driver.core.cluster.position_probes.measure(LATE, 0)
+        await asyncio.sleep(pause_s)
+        scene.cluster.ports[LATE].resume()
+        await asyncio.sleep(5)
+        direct = await (await scene.connect("alice", route=DIRECT)).ask(register.read())
+        assert (await (await scene.connect("alice")).ask(register.read()))["results"] == direct["results"]
+
+
+@scripted
+async def test_earlier_write_does_not_confirm_a_later_one(scene):
+    register = BrokerConfig(LATE)
+    await scene.start_cluster()
+    await scene.start_sidecar(late_s=0)
+    client = await scene.connect("alice")
+    await client.ask(register.write(1, 0))
+    with scene.cluster.stuck(LATE):
+        await client.ask(register.write(2, 0))
+        with pytest.raises((EOFError, ConnectionError)):
+            await client.ask(register.read())
+
+
 @scripted
 async def test_loggers_after_config_write(scene):
     client = await start(scene)

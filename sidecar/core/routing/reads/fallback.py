@@ -158,7 +158,11 @@ class Fallback:
         if broker.visible == UNKNOWN_OFFSET:
             return None
         session = exchange.connection.session
-        if request.describes_broker_configs and session and session.has_config_write_missing_at(broker):
+        if (
+            request.describes_broker_configs
+            and session
+            and session.has_config_write_missing_at(broker, self._cluster.log)
+        ):
             return None
         if broker.visible < max(bound.visible, bound.applied_for_all_reads):
             return own

@@ -19,6 +19,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.purgatory import Purgatory
+from tidegate.sidecar.core.routing.reads.config_writes import ConfigWriteProbes
 from tidegate.sidecar.core.routing.reads.shared_bounds import SharedBounds
 from tidegate.sidecar.core.routing.reads.unresolved_writes import UnresolvedWrites
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
@@ -41,6 +42,7 @@ class Requirements:
         self._cluster = purgatory.cluster
         self._turn = purgatory.turn
         self._sessions = sessions
+        self._config_probes = ConfigWriteProbes(purgatory, sessions, pending.given_up)
         # The writes whose responses have arrived, but are not recorded in their sessions yet. Each write has the event
         # with which its response arrived, and its outcome.
         self.unacknowledged: dict[ClientConnection, dict[Exchange, tuple[Seq, WriteOutcome]]] = {}
@@ -219,6 +221,7 @@ class Requirements:
         listed = {str(node_id): node_id for node_id in self._cluster.view.brokers}
         for node_id in {listed.get(name) for name in write.altered_brokers}:
             session.record_config_write(node_id, received)
+        self._config_probes.add(session)
 
     def _record_existing_topics(self, write: Exchange, offset: Offset) -> None:
         """Handles a CreateTopics request whose topics all existed already. The session's later reads then require the
