@@ -41,6 +41,7 @@ _ISSUER_HOSTNAME_CHECK: Final = _Setting(
 )
 _AWS_REGION: Final = _Setting("sasl.aws_region")
 
+_EXTEND_DEFAULT_STORE: Final = "add its CA to the store in -Djavax.net.ssl.trustStore, which replaces the system's CAs"
 _COMMAND_CONFIG: Final = {
     "config": "cluster.command_config",
     "options": "--command-config",
@@ -61,10 +62,14 @@ class Advice:
     Attributes:
         protocol: the configured security protocol. The advice changes only the part that has failed, TLS or SASL.
         origin: where and in which format the user has written the settings.
+        brokers_use_default_store: the brokers' certificates are verified with a `DefaultTrustStore`.
+        issuer_uses_default_store: the OAuth token endpoint's certificate is verified with a `DefaultTrustStore`.
     """
 
     protocol: str = "PLAINTEXT"
     origin: Origin = field(default_factory=Origin)
+    brokers_use_default_store: bool = False
+    issuer_uses_default_store: bool = False
 
     def use_tls(self) -> str:
         """Return the advice to turn TLS on, because the broker's port requires TLS."""
@@ -103,6 +108,8 @@ class Advice:
 
     def trust_authority(self) -> str:
         """Return the advice for a broker's certificate that was signed by an unknown certificate authority."""
+        if self.brokers_use_default_store:
+            return f"{_EXTEND_DEFAULT_STORE}, or name its CA in {self._name_and_place(_AUTHORITY)}"
         return f"add the certificate of its CA to {self._name_and_place(_AUTHORITY)}"
 
     def add_revocation_list(self) -> str:
@@ -133,7 +140,8 @@ class Advice:
         """Return the advice to trust the certificate authority of an OAuth token endpoint. Use this advice if an
         unknown authority has signed the endpoint's certificate.
         """
-        return f"name its CA in {self._name_and_place(_ISSUER_AUTHORITY)}"
+        remedy = f"name its CA in {self._name_and_place(_ISSUER_AUTHORITY)}"
+        return f"{_EXTEND_DEFAULT_STORE}, or {remedy}" if self.issuer_uses_default_store else remedy
 
     def use_name_of_issuer(self) -> str:
         """Return the advice to use a host name that is in the certificate of the OAuth token endpoint. Use this advice

@@ -50,8 +50,8 @@ class Inline:
 class DefaultTrustStore(PosixPath):
     """The path of the trust store that the Java option `-Djavax.net.ssl.trustStore` specifies.
 
-    The option might be meant for another program. So the store is trusted in addition to the system's certificate
-    authorities, and does not replace them.
+    As in Java, only this store is trusted. But it often has the public certificate authorities and one more, so it does
+    not count as a CA that the user has configured (see `Ssl.has_configured_ca`).
     """
 
 

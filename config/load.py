@@ -150,12 +150,13 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
 
     A YAML file is a backend's configuration if more of its top-level keys belong to the backend than to the sidecar.
     For a client's properties, the result is the section `cluster`, whose `bootstrap_servers` is empty if the file has
-    no servers. Raises the same errors as `load_sidecar`.
+    no servers. Raises the same errors as `load_sidecar`, and refuses properties that set neither servers nor a
+    security protocol.
     """
     from tidegate.config.backend import BackendConfig
 
     content = read_bytes(path)
-    if (keys := _from_properties(path, content, is_check=True)) is not None:
+    if (keys := _from_properties(path, content, prefers_servers=True, is_check=True)) is not None:
         cluster = Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
         return cluster if "bootstrap_servers" in keys else cluster.model_copy(update={"bootstrap_servers": ()})
     document = _document(text_of(path, content), str(path))
@@ -202,6 +203,7 @@ def _from_properties(
     command: Sequence[str] = (),
     interface: Interface = "config",
     *,
+    prefers_servers: bool = False,
     is_check: bool = False,
 ) -> dict[str, Any] | None:
     """Translate a Kafka client's properties file into keys of the configuration section `cluster`, and return these
@@ -210,11 +212,12 @@ def _from_properties(
     The file can also be the configuration of an application, such as Spring's `application.yaml`.
 
     Args:
+        prefers_servers: see `client_properties`.
         is_check: the user has asked to check the file. Then warn of every unused security protocol in the file, even
-            if there is a good reason why it is unused.
+            if there is a good reason why it is unused, and refuse a file that sets neither brokers nor a protocol.
     """
     # Imported here, so that a sidecar without a properties file starts sooner.
-    from tidegate.config.clients.client_settings import cluster_keys
+    from tidegate.config.clients.client_settings import cluster_keys, nothing_found
     from tidegate.config.clients.properties import are_properties, read_properties
     from tidegate.config.frameworks import client_properties
 
@@ -222,7 +225,9 @@ def _from_properties(
         return None
     file = read_properties(content, str(path))
     warned: set[str] = set()
-    properties = client_properties(file, needs_servers=needs_servers, command=command, warned=warned)
+    properties = client_properties(
+        file, needs_servers=needs_servers, prefers_servers=prefers_servers, command=command, warned=warned
+    )
     keys = cluster_keys(properties, system_properties())
     # If the file's brokers or protocol were found, any other protocol in the file is probably for a second cluster.
     is_understood = "bootstrap_servers" in keys or "security.protocol" in properties
@@ -230,6 +235,8 @@ def _from_properties(
         from tidegate.config.frameworks.unused_protocols import warn_of_unused_protocols
 
         warn_of_unused_protocols(file, os.environ, warned, in_all_profiles=is_check)
+    if is_check and not is_understood:
+        raise nothing_found(properties, str(path))
     form: Form = "application" if file.may_be_of_application else "properties"
     origin = Origin(interface=interface, form=form, is_command_config=True)
     return {**keys, "security": keys["security"].with_origin(origin)}
@@ -257,10 +264,13 @@ def _with_command_config(document: Document, command: Sequence[str]) -> Any:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
             if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
-            if (keys := _from_properties(path, read_bytes(path), "bootstrap_servers" not in cluster, command)) is None:
+            needs_servers = "bootstrap_servers" not in cluster
+            prefers_servers = os.environ.get(_PREFER_FILE_BROKERS) == "true"
+            keys = _from_properties(path, read_bytes(path), needs_servers, command, prefers_servers=prefers_servers)
+            if keys is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
             merged: dict[Any, Any] = {**keys, **cluster, "command_config": path}
-            if os.environ.get(_PREFER_FILE_BROKERS) == "true":
+            if prefers_servers:
                 # An application's file might have the sidecar's own address as its bootstrap server. Skip such
                 # addresses.
                 listeners = _listener_addresses(sections.get("listeners"))

@@ -123,9 +123,11 @@ class Ssl(Section):
     """
 
     @property
-    def trusts_system(self) -> bool:
-        """Whether outgoing connections trust the system's certificate authorities."""
-        return self.ca_file is None or isinstance(self.ca_file, DefaultTrustStore)
+    def has_configured_ca(self) -> bool:
+        """Whether the user has chosen the trusted certificate authorities for Kafka. Neither the system's authorities
+        nor a `DefaultTrustStore` count.
+        """
+        return self.ca_file is not None and not isinstance(self.ca_file, DefaultTrustStore)
 
 
 class Sasl(Section):
@@ -264,7 +266,12 @@ class ClusterSecurity(Section):
     @property
     def advice(self) -> Advice:
         """An `Advice`, which tells the user which of these settings to change if TLS or a login fails."""
-        return Advice(self.protocol, self._origin)
+        return Advice(
+            self.protocol,
+            self._origin,
+            brokers_use_default_store=isinstance(self.ssl.ca_file, DefaultTrustStore),
+            issuer_uses_default_store=isinstance(self.sasl.token_endpoint_ca_file, DefaultTrustStore),
+        )
 
     def with_origin(self, origin: Origin) -> ClusterSecurity:
         """Return a copy of these settings with a new `origin`. The origin records where the user has written the

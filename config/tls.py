@@ -19,7 +19,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
 
-from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.faults import ConfigError
 from tidegate.config.file_patterns import matching_files
 from tidegate.config.files import DefaultTrustStore, Inline, Source, file_error, read_secret
 from tidegate.config.sidecar import ClientAuth, Ssl
@@ -80,7 +80,7 @@ def client_context(files: Ssl) -> TlsContext:
     context.check_hostname = files.verify_hostname
     # As in a Java trust store, a trusted certificate does not have to be a root certificate.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    if files.trusts_system:
+    if files.ca_file is None:
         context.load_default_certs()
     _load_common(context, files)
     if files.cert_file is not None:
@@ -138,7 +138,11 @@ def _load_common(context: TlsContext, files: Ssl) -> None:
         except ConfigError as error:
             if not isinstance(files.ca_file, DefaultTrustStore):
                 raise
-            log.warning("%s", Fault(name="-Djavax.net.ssl.trustStore", reason=f"is ignored: {error}"))
+            reason = (
+                f"{error}. Correct the store or -Djavax.net.ssl.trustStorePassword, name another store in "
+                "ssl.truststore.location, or remove the option to trust the system's CAs"
+            )
+            raise file_error("-Djavax.net.ssl.trustStore", reason) from None
     if files.crl_file is not None:
         revoked = _pem(files.crl_file, "X509 CRL", "revocation list")
         context.trusted += (_hash(revoked),)
@@ -265,13 +269,11 @@ def _as_file(text: str) -> Iterator[str]:
 
 
 def _file_without_name() -> IO[bytes]:
-    import tempfile
-
     if sys.platform == "linux":
         with contextlib.suppress(AttributeError, OSError):
             return open(os.memfd_create("tidegate"), "w+b")
-    with contextlib.suppress(OSError):
-        return tempfile.TemporaryFile(dir="/dev/shm")
+    import tempfile
+
     return tempfile.TemporaryFile()
 
 

@@ -8,12 +8,13 @@ from collections.abc import Iterator
 
 from tidegate.config.files import DefaultTrustStore
 from tidegate.config.rules import is_tls
-from tidegate.config.sidecar import Cluster, Listener, Section, SecurityProtocol, SidecarConfig, Ssl
+from tidegate.config.sidecar import Cluster, ClusterSecurity, Listener, Section, SecurityProtocol, SidecarConfig, Ssl
 
 
 def weakenings(old: SidecarConfig, new: SidecarConfig) -> Iterator[str]:
     """Yields a message for each key that has become less secure, such as `admin.token_file is off`."""
     yield from _of_cluster(old.cluster, new.cluster)
+    yield from _of_cluster_security(old.cluster.security, new.cluster.security)
     by_name = {listener.name: listener for listener in old.listeners}
     for index, listener in enumerate(new.listeners):
         former = by_name.get(listener.name) or old.listeners[min(index, len(old.listeners) - 1)]
@@ -22,15 +23,27 @@ def weakenings(old: SidecarConfig, new: SidecarConfig) -> Iterator[str]:
     yield from _turned_off("logging", old.logging, new.logging, "audit_file")
 
 
+def weakenings_by_yaml(old: SidecarConfig, new: SidecarConfig) -> list[str]:
+    """Returns the `weakenings` that a change of the YAML file has caused. A weakening that comes from the content of
+    the file in `cluster.command_config` is left out.
+    """
+    if old.cluster.command_config is not None and new.cluster.command_config == old.cluster.command_config:
+        new = new.model_copy(update={"cluster": new.cluster.model_copy(update={"security": old.cluster.security})})
+    return list(weakenings(old, new))
+
+
 def _of_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
     yield from _turned_off("cluster", old, new, "allowed_hosts")
     if "*" in new.allowed_hosts and "*" not in old.allowed_hosts:
         yield "cluster.allowed_hosts allows all hosts"
-    yield from _of_protocol("cluster.security", old.security.protocol, new.security.protocol)
-    yield from _of_ssl("cluster.security.ssl", old.security.ssl, new.security.ssl)
+
+
+def _of_cluster_security(old: ClusterSecurity, new: ClusterSecurity) -> Iterator[str]:
+    yield from _of_protocol("cluster.security", old.protocol, new.protocol)
+    yield from _of_ssl("cluster.security.ssl", old.ssl, new.ssl)
     path = "cluster.security.sasl"
-    former = old.security.sasl
-    sasl = new.security.sasl
+    former = old.sasl
+    sasl = new.sasl
     if sasl.mechanism == "PLAIN" and former.mechanism not in (None, "PLAIN"):
         yield f"{path}.mechanism is PLAIN instead of {former.mechanism}"
     if former.token_endpoint and sasl.token_endpoint:
@@ -60,12 +73,13 @@ def _of_ssl(path: str, old: Ssl, new: Ssl) -> Iterator[str]:
 
 def _turned_off(path: str, old: Section, new: Section, *keys: str) -> Iterator[str]:
     for key in keys:
-        if _is_on(getattr(old, key)) and not _is_on(getattr(new, key)):
+        if _strength(getattr(new, key)) < _strength(getattr(old, key)):
             yield f"{path}.{key} is off"
 
 
-def _is_on(value: object) -> bool:
-    return bool(value) and not isinstance(value, DefaultTrustStore)
+def _strength(value: object) -> int:
+    """Returns 0 for a setting that is off, and 2 for a setting that is on. A `DefaultTrustStore` lies between them."""
+    return 1 if isinstance(value, DefaultTrustStore) else 2 if value else 0
 
 
 def _lowered(path: str, old: Section, new: Section, key: str, weakest_first: tuple[str, ...]) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
     SIGHUP arrives, or a file has changed and then stayed the same for one check
       -> load the configuration, certificates and tokens; if that fails, nothing changes
+      -> without SIGHUP, ignore a YAML file that weakens security, because it may be half written
       -> apply the keys that need no restart, and log the other changed keys
 
 Files are checked and read in threads, so that clients never wait for a disk or a pipe.
@@ -26,11 +27,12 @@ from pydantic import BaseModel
 from tidegate.config.changes import Changes, RestartRequired, changes
 from tidegate.config.clients.system_properties import jaas_file, system_properties
 from tidegate.config.faults import ConfigError
-from tidegate.config.files import file_error, read_token
+from tidegate.config.files import DefaultTrustStore, file_error, read_token
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.tls import TlsContext, files_of, server_context
+from tidegate.config.weakening import weakenings_by_yaml
 from tidegate.runtime.daemon_thread import DaemonThread, run_in_daemon_thread
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.audit.audit_file import AuditFile
@@ -121,6 +123,10 @@ class _Loaded(NamedTuple):
     changes: Changes
     security: SecurityFiles
     file_states: _FileStates
+    refused_weakenings: list[str]
+    """The reasons why the YAML file was ignored. The list is empty if the file was used."""
+    weakenings_after_restart: list[str]
+    """The weakenings that SIGHUP has accepted, but that apply only after a restart."""
 
 
 class Reloader:
@@ -142,6 +148,7 @@ class Reloader:
         self._file_states = _file_states(app.config, source)
         self._changed_states: _FileStates | None = None
         self._replaced: set[Path] = set()
+        self._weakenings_after_restart: list[str] = []
         self._credential_states = _credential_states()
         self.lock = asyncio.Lock()
         self._loads: list[Future[_Loaded]] = []
@@ -184,8 +191,12 @@ class Reloader:
             else:
                 self._app.reconfigure(loaded.changes.config, loaded.security)
                 self._file_states = loaded.file_states
-                ended = "needs_restart" if loaded.changes.restart else "done"
                 _log_changes(why, loaded.changes)
+                if loaded.refused_weakenings:
+                    _log_refused_weakenings(self._source, loaded.refused_weakenings)
+                else:
+                    self._weakenings_after_restart = loaded.weakenings_after_restart
+                    ended = "needs_restart" if loaded.changes.restart else "done"
             finally:
                 self._counters.reloads[ended] += 1
                 self._counters.last_reload_refused = ended == "refused"
@@ -215,7 +226,16 @@ class Reloader:
         before = self._file_states = _file_states(former, self._source)
         self._warn_of_replaced_files(former)
         _refuse_pipes([] if self._source is None else [self._source])
-        outcome = changes(former, _load(former, self._source))
+        if why != SIGNAL:
+            _refuse_lost_trust_store(former)
+        new = _load(former, self._source)
+        refused = []
+        if why != SIGNAL and self._source is not None:
+            refused = [each for each in weakenings_by_yaml(former, new) if each not in self._weakenings_after_restart]
+        if refused:
+            # Certificates must still be renewed and revoked, so the running configuration's files are read again.
+            new = _load(former, None)
+        outcome = changes(former, new)
         states = {file: before.get(file, state) for file, state in _file_states(outcome.config, self._source).items()}
         _refuse_pipes(watched_files(outcome.config, None))
         _refuse_pipes(sorted({*configured_files(outcome.config)} - {*configured_files(former)}))
@@ -225,7 +245,7 @@ class Reloader:
         security = SecurityFiles(outcome.config, former, keeps_login=keeps_login)
         if why == SIGNAL:
             self._warn_of_old_credentials()
-        return _Loaded(outcome, security, states)
+        return _Loaded(outcome, security, states, refused, weakenings_by_yaml(outcome.config, new))
 
     def _warn_of_replaced_files(self, config: SidecarConfig, but: Iterable[Path] = ()) -> None:
         self._replaced = set(filter(_is_replaced_on_host, watched_files(config, self._source)))
@@ -300,6 +320,17 @@ def _refuse_pipes(files: Iterable[Path]) -> None:
         raise file_error(file, "is a pipe, which cannot be read a second time; use a regular file")
 
 
+def _refuse_lost_trust_store(config: SidecarConfig) -> None:
+    """Raises `ConfigError` if the `DefaultTrustStore` of the running configuration no longer exists.
+
+    A missing store means the system's CAs. So a reload while the store is being replaced would widen the trust, and
+    would stop watching the store.
+    """
+    for file in configured_files(config):
+        if isinstance(file, DefaultTrustStore) and not os.path.exists(file):
+            raise file_error(file, "no longer exists; restore it, or send SIGHUP to trust the system's CAs instead")
+
+
 def _is_pipe(file: Path) -> bool:
     with suppress(OSError):
         return file.is_fifo()
@@ -362,6 +393,15 @@ def _is_replaced_on_host(file: Path) -> bool:
 def _log_failure(faults: str) -> None:
     for fault in faults.splitlines():
         log.error("reload failed, the previous configuration stays in use: %s", fault)
+
+
+def _log_refused_weakenings(source: Path | None, weakenings: list[str]) -> None:
+    log.error(
+        "%s is not applied, because it weakens security: %s. If the file is complete, send SIGHUP or restart the "
+        "sidecar. Until then, the previous configuration stays in use, and its certificates and token are reloaded",
+        source,
+        "; ".join(weakenings),
+    )
 
 
 def _log_changes(why: str, outcome: Changes) -> None:

@@ -23,7 +23,7 @@ from tidegate.config.clients.oauth_settings import OAUTH, add_strimzi_variables,
 from tidegate.config.clients.properties import Property
 from tidegate.config.clients.system_properties import JAAS_FILE, SECONDARY_VARIABLES, SystemProperties
 from tidegate.config.clients.translation import JAAS, Translation, as_path
-from tidegate.config.faults import ConfigError
+from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.sidecar import SaslMechanism
 from tidegate.config.values import parse_servers
 
@@ -31,6 +31,7 @@ log = logging.getLogger("tidegate.config")
 
 _OF_SECURITY: Final = re.compile(r"(ssl|sasl)[._-]|security\.protocol$", re.IGNORECASE)
 _LIKE_PROTOCOL: Final = re.compile(r"^protocol$|security[._-]?protocol", re.IGNORECASE)
+_LIKE_SERVERS: Final = re.compile(r"bootstrap[._-]?server", re.IGNORECASE)
 _PREFIXED_PROTOCOL: Final = re.compile(r"(?!ssl\.|sasl\.)([\w.-]{1,100}\.)security\.protocol")
 _TLS_PREFIX: Final = re.compile(r"(^|[,\s])(SASL_)?SSL://", re.IGNORECASE)
 _TRUE_TO_LIBRDKAFKA: Final = ("true", "t", "1")
@@ -43,6 +44,12 @@ _DEFAULT_HANDLERS: Final = (
     "OAuthBearerSaslClientCallbackHandler",
     "KerberosClientCallbackHandler",
 )
+_RENAME_ALL: Final = (
+    "write a properties file that has all of these settings under Kafka's names, in lower case and with dots, and "
+    "without `export`, a prefix such as KAFKA_, or quotes around a whole value: bootstrap.servers, security.protocol, "
+    "sasl.mechanism, either sasl.jaas.config or sasl.username and sasl.password, and any other sasl.* and ssl.* keys"
+)
+"""The advice for a file whose keys are written like environment variables."""
 
 
 def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | None = None) -> dict[str, Any]:
@@ -67,6 +74,20 @@ def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | 
             raise
         log.warning("%s", system[JAAS_FILE].fault(f"is ignored: {error}"))
         return keys
+
+
+def nothing_found(properties: Mapping[str, Property], name: str) -> ConfigError:
+    """Return the error for the file `name`, whose `properties` set neither brokers nor a security protocol. The error
+    points to a line that looks like `bootstrap.servers`, if there is one.
+    """
+    reason = "has no brokers and no security.protocol that the sidecar can use"
+    for setting in properties.values():
+        key = _name(setting)
+        if _LIKE_SERVERS.search(key) or get_close_matches(key, ["bootstrap.servers"], cutoff=0.85):
+            remedy = "if this line has the brokers, it needs exactly the name bootstrap.servers"
+            return ConfigError([Fault(name=name, line=setting.line, reason=f"{reason}; {remedy}")])
+    remedy = "name a Kafka client's properties file, or add bootstrap.servers or security.protocol to this file"
+    return ConfigError([Fault(name=name, reason=f"{reason}; {remedy}")])
 
 
 def _without_jaas_file(properties: Mapping[str, Property], system: SystemProperties) -> dict[str, Any] | None:
@@ -110,14 +131,12 @@ def _translate(properties: Mapping[str, Property], system: SystemProperties | No
     elif misnamed := next(filter(_is_misnamed_protocol, properties.values()), None):
         reason = (
             "the sidecar does not read security.protocol under this name, so it would connect without TLS or "
-            f"SASL; {_remedy_for_protocol(misnamed.key)}"
+            f"SASL; {_remedy_for_protocol(_name(misnamed))}"
         )
         settings.faults.append(replace(misnamed, key="").fault(reason))
     elif meant := next((each for each in properties.values() if _OF_SECURITY.match(_name(each))), None):
-        reason = (
-            "security.protocol is not set, so the sidecar would connect without TLS or SASL; set it (to "
-            "PLAINTEXT if you want neither)"
-        )
+        remedy = "set it (to PLAINTEXT if you want neither)" if "." in _name(meant) else _RENAME_ALL
+        reason = f"security.protocol is not set, so the sidecar would connect without TLS or SASL; {remedy}"
         settings.faults.append(replace(meant, key="").fault(reason))
     elif module := next((each for each in properties.values() if "LoginModule" in each.key + each.value), None):
         reason = "has a login module; put it into sasl.jaas.config, with security.protocol and sasl.mechanism"
@@ -146,7 +165,12 @@ def _remedy_for_protocol(misnamed_key: str) -> str:
             f"copy all login and TLS keys that have the prefix `{prefixed[1]}`, and remove that prefix from the copies "
             "(security.protocol, sasl.* and ssl.*)"
         )
-    return "add a line with exactly the name security.protocol, without a prefix"
+    if "." not in misnamed_key and not misnamed_key.islower():
+        return _RENAME_ALL
+    return (
+        "add a line with exactly the name security.protocol, without a prefix. The other settings need Kafka's exact "
+        "names too, such as sasl.mechanism, sasl.username, sasl.password and ssl.ca.location"
+    )
 
 
 def _asks_for_canonical_names(settings: Translation) -> bool:

@@ -161,7 +161,7 @@ def _endpoint(settings: Translation, url: Property, *, is_librdkafka: bool) -> N
     encodes = settings.choice(f"{OAUTH}header.urlencode", ("true", "false"), "the default is false") == "true"
     _client(settings, url, encodes=encodes)
     _parameters(settings, encodes=encodes)
-    _endpoint_trust_store(settings)
+    _endpoint_trust_store(settings, has_tls=address.lower().startswith("https:"))
     _timeouts(settings)
     if (proxy := settings.system.get("https.proxyHost")) and not {"https_proxy", "HTTPS_PROXY"} & os.environ.keys():
         settings.warn(proxy, "is ignored; if the token endpoint is behind this proxy, set https_proxy")
@@ -211,7 +211,7 @@ def _parameters(settings: Translation, *, encodes: bool) -> None:
         settings.put("sasl.token_parameters", [text for text, _ in parameters], parameters[0][1])
 
 
-def _endpoint_trust_store(settings: Translation) -> None:
+def _endpoint_trust_store(settings: Translation, *, has_tls: bool) -> None:
     def of_trust_store(name: str) -> tuple[str, str]:
         return f"{JAAS}ssl.truststore.{name}", f"{_STRIMZI}ssl.truststore.{name}"
 
@@ -223,7 +223,7 @@ def _endpoint_trust_store(settings: Translation) -> None:
     )
     if store:
         settings.copy("sasl.token_endpoint_ca_password_file", *of_trust_store("password"), read=Property.inline)
-    else:
+    elif has_tls:
         settings.copy_default_trust_store("sasl.token_endpoint_ca_file", "sasl.token_endpoint_ca_password_file")
     name = f"{_STRIMZI}ssl.endpoint.identification.algorithm"
     if (check := settings.remaining.get(name)) and not settings.take(name):

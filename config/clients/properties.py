@@ -199,7 +199,9 @@ def java_documents(content: bytes, name: str, encoding: str) -> list[dict[str, P
                 if len(documents) > 1 and not documents[-1]:
                     documents.pop()
             if isinstance(element, javaproperties.KeyValue):
-                documents[-1][element.key] = Property(source=name, line=line, key=element.key, value=element.value)
+                # To Java, all lines `export NAME=VALUE` have one key. Each is kept, so that none goes unnoticed.
+                key = f"export {line}" if element.key == "export" else element.key
+                documents[-1][key] = Property(source=name, line=line, key=element.key, value=element.value)
             line += element.source.count("\n")
     except javaproperties.InvalidUEscapeError:
         reason = "has `\\u` without four hexadecimal digits; write `\\\\` for a backslash"
@@ -298,5 +300,5 @@ def _of_librdkafka(lines: list[str], name: str) -> dict[str, Property]:
 
 
 def _of_java(content: bytes, name: str, encoding: str) -> dict[str, Property]:
-    settings = (each for document in java_documents(content, name, encoding) for each in document.values())
-    return {each.key: replace(each, value=each.value.strip(_BLANKS)) for each in settings}
+    settings = (each for document in java_documents(content, name, encoding) for each in document.items())
+    return {key: replace(each, value=each.value.strip(_BLANKS)) for key, each in settings}

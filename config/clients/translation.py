@@ -43,6 +43,15 @@ def as_path(setting: Property) -> str:
     return setting.value
 
 
+def _is_missing(path: str) -> bool:
+    """Return whether the file certainly does not exist. A file in a folder that this user cannot enter may exist."""
+    try:
+        os.stat(path)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError | NotADirectoryError)
+    return False
+
+
 class Translation:
     """A translation in progress. It holds the client's properties that are not translated yet (`remaining`), the
     sidecar's configuration keys that are already set, and the errors found so far.
@@ -139,14 +148,18 @@ class Translation:
         """Copy Java's system property `javax.net.ssl.trustStore` to the configuration key `key`. Also copy
         `javax.net.ssl.trustStorePassword` to the key `password_key`.
 
-        Java uses that trust store if a client names no other.
+        Java uses that trust store if a client names no other. If the store is `NONE` or does not exist, the keys stay
+        unset, so that the system's CA certificates are trusted.
         """
-        store = self.system_property("javax.net.ssl.trustStore")
-        # If the file is missing, Java also falls back to the default CA certificates.
-        if store and os.path.isfile(store.value):
-            self.put(key, DefaultTrustStore(store.value), store)
-            if password := self.system_property("javax.net.ssl.trustStorePassword"):
-                self.put(password_key, password.inline(), password)
+        if (store := self.system_property("javax.net.ssl.trustStore")) is None:
+            return
+        if store.value == "NONE" or _is_missing(store.value):
+            remedy = "to trust only your own CAs, correct the path"
+            self.warn(self.system[store.key], f"names no file that exists, so the system's CAs are trusted; {remedy}")
+            return
+        self.put(key, DefaultTrustStore(store.value), store)
+        if password := self.system_property("javax.net.ssl.trustStorePassword"):
+            self.put(password_key, password.inline(), password)
 
     def drop_if_system_ca(self, name: str) -> None:
         """Remove a property from `remaining` if its value is `probe`. In librdkafka, that value selects the system's CA
@@ -213,7 +226,7 @@ class Translation:
         security, violations = validate(ClusterSecurity, self._tree)
         if security is None:
             raise ConfigError(self._fault_of(dotted(at[:2]), why) for at, why in violations)
-        for warning in sorted(self._warnings, key=lambda warning: warning.line or 0):
+        for warning in sorted(dict.fromkeys(self._warnings), key=lambda warning: warning.line or 0):
             log.warning("%s", warning)
         return security
 

@@ -27,7 +27,12 @@ from tidegate.config.clients.properties import PropertiesFile, Property
 
 
 def client_properties(
-    file: PropertiesFile, *, needs_servers: bool = False, command: Sequence[str] = (), warned: set[str] | None = None
+    file: PropertiesFile,
+    *,
+    needs_servers: bool = False,
+    prefers_servers: bool = False,
+    command: Sequence[str] = (),
+    warned: set[str] | None = None,
 ) -> dict[str, Property]:
     """Return the Kafka client properties that a configuration file defines. If the file is for a framework such as
     Spring Boot, its keys are converted to Kafka's property names. If the file is for a plain Kafka client, its
@@ -36,6 +41,7 @@ def client_properties(
     Args:
         needs_servers: the brokers are not configured anywhere else. If False, uncertain brokers in the file cause only
             a warning.
+        prefers_servers: the caller can do without the file's brokers, but uses them if there are any.
         command: the application's command line, if it is known.
         warned: a set to which the logged warnings are added.
 
@@ -48,5 +54,10 @@ def client_properties(
     from tidegate.config.frameworks.application import application_properties
 
     return application_properties(
-        file, os.environ, command, needs_servers=needs_servers, warned=set() if warned is None else warned
+        file,
+        os.environ,
+        command,
+        needs_servers=needs_servers,
+        prefers_servers=prefers_servers,
+        warned=set() if warned is None else warned,
     )

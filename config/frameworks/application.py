@@ -6,7 +6,6 @@ cannot tell which value the application uses.
 from __future__ import annotations
 
 import contextlib
-import logging
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,7 +17,7 @@ from typing import Final
 
 from tidegate.config.clients.properties import PropertiesFile, Property, is_yaml
 from tidegate.config.faults import ConfigError
-from tidegate.config.files import decode, read_bytes
+from tidegate.config.files import decode, file_error, read_bytes
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
 from tidegate.config.frameworks.clients import (
@@ -30,14 +29,14 @@ from tidegate.config.frameworks.clients import (
     Reading,
     Settings,
     choose,
+    login_of,
+    values_of,
 )
 from tidegate.config.frameworks.command_line import assignments
 from tidegate.config.frameworks.other_frameworks import OtherFramework, find_other_framework
 from tidegate.config.frameworks.own_prefixes import is_secure, own_protocol
-from tidegate.config.frameworks.own_selection import read_as_selected
-from tidegate.config.frameworks.sources import FILES_MAX, SUFFIXES, Application, first, has_usual_name, listed
-
-log = logging.getLogger("tidegate.config")
+from tidegate.config.frameworks.own_selection import Reader, read_as_selected
+from tidegate.config.frameworks.sources import FILES_MAX, SUFFIXES, Application, first, has_usual_name, listed, split
 
 
 def _top_level(words: str) -> re.Pattern[str]:
@@ -64,6 +63,7 @@ def application_properties(
     command: Sequence[str],
     *,
     needs_servers: bool,
+    prefers_servers: bool,
     warned: set[str],
 ) -> dict[str, Property]:
     """Read an application's configuration file, and return the properties of its Kafka clients. The framework's keys
@@ -75,7 +75,8 @@ def application_properties(
         warned: a set to which the logged warnings are added.
 
     Raises:
-        ConfigError: the file's syntax is invalid, or the brokers or the login depend on an unsupported feature.
+        ConfigError: the file's syntax is invalid, or the brokers or the login depend on an unsupported feature or
+            on a guessed profile.
     """
     file, content = Path(given.name), given.content
     texts = _texts(file, content)
@@ -95,7 +96,7 @@ def application_properties(
         shows_framework=_shows_framework(file, texts),
         warnings=warned,
     )
-    read = partial(_read, plain=plain, needs_servers=needs_servers, is_guess=dialect == "unknown" and other is None)
+    read = partial(_read, plain=plain, needs_servers=needs_servers)
     try:
         reading = read(application)
     except ConfigError:
@@ -104,12 +105,14 @@ def application_properties(
         reading = selected
     if needs_servers and SERVERS not in reading.settings:
         reading = read_as_selected(application, read, needs_servers=True) or reading
+    if dialect == "unknown" and other is None:
+        _refuse_guess(application, read, reading, uses_servers=needs_servers or prefers_servers)
     for warning in reading.warnings:
         application.warn(warning)
     return reading.settings
 
 
-def _read(application: Application, plain: Settings, *, needs_servers: bool, is_guess: bool) -> Reading:
+def _read(application: Application, plain: Settings, *, needs_servers: bool) -> Reading:
     """Read the application's configuration, and return the bootstrap servers, the login settings and any warnings.
     Raise `ConfigError` if the sidecar needs a setting that is marked as uncertain.
 
@@ -117,7 +120,6 @@ def _read(application: Application, plain: Settings, *, needs_servers: bool, is_
 
     Args:
         plain: the file's properties, as a Kafka client without a framework would read them.
-        is_guess: nothing indicates which framework the application uses.
     """
     warnings: list[str] = []
     # The later groups come from keys that only the application's code reads. They are used only if the framework's own
@@ -133,8 +135,6 @@ def _read(application: Application, plain: Settings, *, needs_servers: bool, is_
             ignored = _first_secure(each.settings.get(PROTOCOL) for each in (*others, unknown))
             if ignored and not _first_secure(each.settings.get(PROTOCOL) for each in clients):
                 warnings.append(str(ignored.fault(_MISPLACED)))
-            if needs_servers and is_guess:
-                _warn_of_guess(application, index, found)
             return Reading(found, warnings)
     # `client_settings` refuses what looks like a login in the wrong place.
     choose(candidates[0], warnings.append, needs_servers=False)
@@ -145,38 +145,35 @@ def _read(application: Application, plain: Settings, *, needs_servers: bool, is_
     return Reading(found, warnings)
 
 
-def _warn_of_guess(application: Application, reading: int, found: Settings) -> None:
-    """Log a warning if the sidecar has only guessed that the application's profile is `prod`, and this guess changes
-    the brokers or the login settings.
+def _refuse_guess(application: Application, read: Reader, found: Reading, *, uses_servers: bool) -> None:
+    """Raise `ConfigError` if the login in `found` depends on the profile `prod`, and nothing has selected that profile.
+    If `uses_servers` is true, the same applies to the brokers.
 
-    `prod` is the default profile of Quarkus, and it is assumed even if nothing indicates that the application uses
-    Quarkus.
-
-    Args:
-        reading: the index of the group in `_candidates` from which `found` was taken.
+    Call this if nothing indicates which framework the application uses. Quarkus would read the file of `prod`, but
+    another application reads only its main file, and may mean another cluster.
     """
     main = application.file
     files = [str(file) for suffix in SUFFIXES if os.path.isfile(file := main.with_name(f"{main.stem}-prod{suffix}"))]
     if not files:
         return
-    with_default = _candidates(application)[reading][-1].settings
-    without = _candidates(replace(application, default_profiles=()))[reading][-1].settings
-    changed = [name for name in found if _value(with_default, name) != _value(without, name)]
-    if not changed:
-        return
-    source = found[SERVERS if SERVERS in changed else changed[0]].source
-    log.warning(
-        "%s: its %s taken on a guess: the sidecar cannot tell which framework reads this file, and uses the "
-        "profile prod, as Quarkus would. Name the file of the profile that you mean, set QUARKUS_PROFILE, or "
-        "name the brokers with --bootstrap",
-        # The main file may have a placeholder for a value of the profile's file.
-        source if source in files else files[0],
-        "brokers are" if SERVERS in changed else "login is",
+    try:
+        without = read(replace(application, default_profiles=())).settings
+    except ConfigError:
+        changed, remedy = "the brokers or the login", PLAIN_FILE
+    else:
+        if values_of(login_of(found.settings)) != values_of(login_of(without)):
+            changed, remedy = "the login", PLAIN_FILE
+        elif uses_servers and set(split(found.settings.get(SERVERS))) != set(split(without.get(SERVERS))):
+            changed, remedy = "the brokers", "name the brokers with --bootstrap"
+        else:
+            return
+    reason = (
+        f"changes {changed} of {main.name}, and the sidecar cannot tell whether the application uses the profile "
+        f"prod. If it does, name this file instead, or set QUARKUS_PROFILE=prod. If it reads only {main.name}, set "
+        f"QUARKUS_PROFILE=none, or {remedy}"
     )
-
-
-def _value(settings: Settings, name: str) -> str | None:
-    return settings[name].value if name in settings else None
+    sources = {setting.source for setting in found.settings.values()}
+    raise file_error(next((file for file in files if file in sources), files[0]), reason)
 
 
 def _first_secure(protocols: Iterable[Property | None]) -> Property | None:

@@ -68,7 +68,7 @@ def choose(clients: Sequence[Client], warn: Callable[[str], None], *, needs_serv
         ConfigError: a needed setting is uncertain (see `Property.doubt`), or the clients differ and none can be
             preferred.
     """
-    logins = [_login(client.settings) for client in clients]
+    logins = [login_of(client.settings) for client in clients]
     users = [index for index, login in enumerate(logins) if _is_complete(login)]
     users = users or [index for index, login in enumerate(logins) if PROTOCOL in login] or list(range(len(logins)))
     chosen = next((index for index in users if clients[index].is_main), users[0])
@@ -113,7 +113,7 @@ def _is_unused(setting: Property) -> bool:
     return setting.key not in (SERVERS, PROTOCOL, DNS_LOOKUP) and setting.line is not None
 
 
-def _login(settings: Settings) -> Settings:
+def login_of(settings: Settings) -> Settings:
     """Return only those security settings of a client that its `security.protocol` uses. For example, if the protocol
     is SSL, the `sasl.*` settings are left out.
 

@@ -29,8 +29,9 @@ def check(ctx: click.Context, file: str | None, config_file: str | None, files: 
     the first twenty errors are printed to standard error as `FILE:LINE: key.path: reason`.
 
     For a client's properties, the command prints the connection settings that it has found, such as `2
-    brokers, SSL, no login`. If the result is PLAINTEXT although the file has a security.protocol with
-    TLS or SASL, the command warns that this setting is not used.
+    brokers, SSL, no login`. If it finds neither brokers nor a security.protocol, the exit code is 2. If
+    the result is PLAINTEXT although the file has a security.protocol with TLS or SASL, the command
+    warns that this setting is not used.
 
     \b
     Example:
@@ -46,7 +47,7 @@ def check(ctx: click.Context, file: str | None, config_file: str | None, files: 
     if files:
         _open_files(ctx, config)
     kind = {BackendConfig: "backend", SidecarConfig: "sidecar", Cluster: "client"}[type(config)]
-    # Unknown properties are ignored, so every properties file is valid. The summary shows what was recognized.
+    # Unknown properties are ignored, so the summary shows what was recognized.
     understood = f": {_connection_summary(config)}" if isinstance(config, Cluster) else ""
     click.echo(one_line(f"{file}: valid {kind} configuration{understood}"))
 

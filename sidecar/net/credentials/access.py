@@ -304,7 +304,7 @@ class Access:
         The system's CAs are not enough, because they issue a certificate for any host to the owner of that host.
         """
         security = self._prepared.security
-        return is_tls(security.protocol) and security.ssl.verify_hostname and not security.ssl.trusts_system
+        return is_tls(security.protocol) and security.ssl.verify_hostname and security.ssl.has_configured_ca
 
     @property
     def login(self) -> Login | None:

@@ -1,5 +1,7 @@
 """What `tidegate check` says that it has understood of a client's properties."""
 
+import re
+
 import pytest
 from click.testing import CliRunner
 
@@ -31,8 +33,7 @@ def check(folder, name, text):
 @pytest.mark.parametrize(
     ("name", "text", "understood"),
     [
-        ("rsyslog.conf", RSYSLOG, NOTHING),
-        ("filebeat.yml", FILEBEAT, NOTHING),
+        ("application.properties", "spring.kafka.security.protocol=PLAINTEXT\n", NOTHING),
         ("a.properties", "bootstrap.servers=localhost\n", "1 broker, PLAINTEXT, no login"),
         ("a.properties", f"security.protocol=SSL\n{CERTIFICATE}", "no brokers, SSL, login with a client certificate"),
         ("a.properties", f"security.protocol=PLAINTEXT\n{LOGIN}{CERTIFICATE}", NOTHING),
@@ -46,6 +47,45 @@ def check(folder, name, text):
 def test_prints_what_it_has_understood(tmp_path, name, text, understood):
     result = check(tmp_path, name, text)
     assert (result.exit_code, result.stdout) == (0, f"{tmp_path / name}: valid client configuration: {understood}\n")
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "remedy"),
+    [
+        ("rsyslog.conf", RSYSLOG, "name a Kafka client's properties file"),
+        ("filebeat.yml", FILEBEAT, "name a Kafka client's properties file"),
+        ("log4j.properties", "log4j.rootLogger=INFO, stdout\n", "name a Kafka client's properties file"),
+        ("telegraf.conf", '[[outputs.kafka]]\n  brokers = ["kafka:9092"]\n', "name a Kafka client's properties file"),
+        ("a.properties", "bootstrap.server=kafka:9092\n", "a.properties:1: .*exactly the name bootstrap.servers"),
+        ("a.env", "A=1\nKAFKA_BOOTSTRAP_SERVERS=kafka:9092\n", "a.env:2: .*exactly the name bootstrap.servers"),
+    ],
+)
+def test_file_without_kafka_settings_fails_only_the_check(tmp_path, name, text, remedy):
+    result = check(tmp_path, name, text)
+    assert (result.exit_code, result.stdout) == (2, "")
+    assert "has no brokers and no security.protocol" in result.stderr
+    assert re.search(remedy, result.stderr)
+    assert "hunter2" not in result.stderr
+    assert from_arguments(bootstrap="broker", command_config=tmp_path / name).cluster.security.protocol == "PLAINTEXT"
+
+
+@pytest.mark.parametrize("prefix", ["KAFKA_", "export KAFKA_", ""])
+@pytest.mark.parametrize(
+    "login",
+    [
+        {"sasl.username": "logs", "sasl.password": "hunter2"},
+        {"sasl.jaas.config": 'a.PlainLoginModule required username="logs" password="hunter2";'},
+    ],
+)
+def test_first_advice_for_a_file_of_variables_is_complete(tmp_path, prefix, login):
+    settings = {"bootstrap.servers": "a:1", "security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", **login}
+    variables = "".join(f"{prefix}{key.upper().replace('.', '_')}='{value}'\n" for key, value in settings.items())
+    advice = check(tmp_path, "kafka.env", variables).stderr
+    assert "hunter2" not in advice
+    assert "would connect without TLS or SASL" in advice
+    assert "quotes" in advice
+    followed = "".join(f"{key}={value}\n" for key, value in settings.items() if key in advice)
+    assert check(tmp_path, "a.properties", followed).stdout.endswith("1 broker, SASL_SSL, login with PLAIN\n")
 
 
 @pytest.mark.parametrize(("protocol", "warns"), [("", True), ("security.protocol=SSL\n", False)])
@@ -97,7 +137,9 @@ def warned_lines(caplog):
 def test_unused_protocol_warns_once_with_its_line(tmp_path, caplog, monkeypatch, name, text, lines):
     monkeypatch.setenv("BROKERS_PROTOCOL", "SASL_SSL")
     result = check(tmp_path, name, text)
-    assert (result.exit_code, warned_lines(caplog)) == (0, lines)
+    # AKHQ's own prefixes and an inactive profile leave the sidecar without brokers and without a protocol.
+    has_settings = text.startswith(("spring.kafka.", "security.protocol"))
+    assert (result.exit_code, warned_lines(caplog)) == (0 if has_settings else 2, lines)
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Quarkus's default profile is not applied to another framework's project, and not silently to an unknown one's."""
+"""Quarkus's default profile is not applied to another framework's project, and is not guessed for an unknown one's."""
 
 import os
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tidegate.config.faults import ConfigError
-from tidegate.config.load import from_arguments
+from tidegate.config.load import from_arguments, load_any, parse_sidecar
 
 MAIN = "application.yml"
 PROD = "application-prod.yml"
@@ -232,18 +232,78 @@ def test_broken_neighbour_is_a_warning(run, caplog):
     assert warning.startswith(f"{DEV}:1: not YAML")
 
 
+PROD_PROPERTIES = "application-prod.properties"
+PROD_LOGIN = """kafka.security.protocol=SASL_PLAINTEXT
+kafka.sasl.mechanism=PLAIN
+kafka.sasl.jaas.config=a.PlainLoginModule required username="prod" password="hunter2";
+"""
+TEST_BROKERS = {PROPERTIES: "kafka.bootstrap.servers=local\n"}
+GUESSED_BROKERS = [
+    UNKNOWN,
+    UNKNOWN | {"MICRONAUT_HOME": "/opt/micronaut"},
+    {MAIN: kafka("${host}") + "host: local", PROD: "host: prod"},
+    {MAIN: NO_KAFKA, PROD: kafka("prod")},
+    TEST_BROKERS | {PROD_PROPERTIES: "kafka.bootstrap.servers=prod"},
+]
+GUESSED_LOGINS = [
+    UNKNOWN | {PROD: TLS},
+    TEST_BROKERS | {PROD_PROPERTIES: f"kafka.bootstrap.servers=prod\n{PROD_LOGIN}"},
+    {PROPERTIES: f"kafka.bootstrap.servers=local\n{PROD_LOGIN}", PROD_PROPERTIES: "kafka.security.protocol="},
+    {PROPERTIES: f"kafka.bootstrap.servers=local\n{PROD_LOGIN}", PROD_PROPERTIES: PROD_LOGIN.replace("prod", "root")},
+]
+
+
+@pytest.mark.parametrize("files", GUESSED_BROKERS)
+def test_guessed_brokers_are_refused_where_they_are_used(run, files, caplog, monkeypatch):
+    main, prod, *_ = files
+    assert host(run(files, bootstrap="named")) == "named"
+    assert caplog.messages == []
+    refusal = f"^{prod}: changes the brokers of {main}, .*QUARKUS_PROFILE=prod.*QUARKUS_PROFILE=none.*--bootstrap"
+    with pytest.raises(ConfigError, match=refusal):
+        run(files)
+    with pytest.raises(ConfigError, match=refusal):
+        load_any(main)
+    of_chart = f"cluster: {{bootstrap_servers: named, command_config: {main}}}"
+    assert host(parse_sidecar(of_chart, "f").cluster) == "named"
+    monkeypatch.setenv("TIDEGATE_PREFER_FILE_BROKERS", "true")
+    with pytest.raises(ConfigError, match=refusal):
+        parse_sidecar(of_chart, "f")
+
+
+@pytest.mark.parametrize("bootstrap", [None, "local"])
+@pytest.mark.parametrize("files", GUESSED_LOGINS)
+def test_guessed_login_is_refused(run, files, bootstrap):
+    with pytest.raises(ConfigError, match=r"^application-prod\.\w+: changes the login") as caught:
+        run(files, bootstrap=bootstrap)
+    assert "--bootstrap" not in str(caught.value)
+    assert "hunter2" not in str(caught.value)
+
+
+def test_main_file_that_needs_the_guessed_profile_is_refused(run):
+    with pytest.raises(ConfigError, match=f"^{PROD}: changes the brokers or the login"):
+        run({MAIN: kafka("${host}"), PROD: "host: prod"})
+
+
+def test_each_way_out_of_a_guess_works(run):
+    files = GUESSED_LOGINS[1]
+    for chosen, expected in (
+        (dict(reversed(files.items())), ("prod", "prod")),
+        (files | {"QUARKUS_PROFILE": "prod"}, ("prod", "prod")),
+        (files | {"QUARKUS_PROFILE": "none"}, ("local", None)),
+    ):
+        cluster = run(chosen)
+        assert (host(cluster), cluster.security.sasl.username) == expected
+
+
 @pytest.mark.parametrize(
-    ("files", "expected", "guess"),
+    ("files", "expected"),
     [
-        (UNKNOWN, "prod", "brokers are"),
-        (UNKNOWN | {"MICRONAUT_HOME": "/opt/micronaut"}, "prod", "brokers are"),
-        ({MAIN: kafka("${host}") + "host: local", PROD: "host: prod"}, "prod", "brokers are"),
-        (UNKNOWN | {PROD: TLS}, "local", "login is"),
+        (UNKNOWN | {MAIN: f"quarkus:\n  http.port: 1\n{kafka('local')}"}, "prod"),
+        (UNKNOWN | {PROD: NO_KAFKA}, "local"),
+        (UNKNOWN | {PROD: kafka("local") + "  security.protocol: plaintext"}, "local"),
+        ({MAIN: kafka("local"), DEV: kafka("dev")}, "local"),
     ],
 )
-def test_guess_is_named(run, files, expected, guess, caplog):
-    run(files, bootstrap="named")
-    assert caplog.messages == []
+def test_profile_that_is_no_guess_or_changes_nothing_is_accepted(run, files, expected, caplog):
     assert host(run(files)) == expected
-    (warning,) = caplog.messages
-    assert warning.startswith(f"{PROD}: its {guess} taken on a guess")
+    assert caplog.messages == []

@@ -64,3 +64,14 @@ def test_default_trust_store_is_weaker():
     assert list(weakenings(parsed(STRICT), SidecarConfig.model_validate(tree))) == [
         "cluster.security.ssl.ca_file is off"
     ]
+
+
+def test_default_trust_store_is_stronger_than_the_system():
+    def trusting(ca_file):
+        tree = yaml.safe_load(STRICT)
+        tree["cluster"]["security"]["ssl"]["ca_file"] = ca_file
+        return SidecarConfig.model_validate(tree)
+
+    store, system = trusting(DefaultTrustStore("/cacerts")), trusting(None)
+    assert list(weakenings(store, system)) == ["cluster.security.ssl.ca_file is off"]
+    assert list(weakenings(system, store)) == []

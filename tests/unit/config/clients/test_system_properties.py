@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 import tidegate
 from tests.support.certificates import Authority
@@ -11,6 +12,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
+from tidegate.cli.group import tidegate as command
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
@@ -196,18 +198,68 @@ def test_default_trust_store(monkeypatch):
     assert load_cluster("127.0.0.1:9", security={"security.protocol": "SSL"}).security.ssl.ca_file is None
 
 
-@pytest.mark.parametrize("store", ["brokers", "other", "broken"])
-async def test_store_adds_to_system_trust(store, tmp_path, monkeypatch, caplog):
-    brokers = Authority(tmp_path, "brokers")
-    stores = {"brokers": brokers.ca_file, "other": Authority(tmp_path, "other").ca_file, "broken": "login.conf"}
-    monkeypatch.setenv("KAFKA_OPTS", f"-Djavax.net.ssl.trustStore={stores[store]}")
-    monkeypatch.setenv("SSL_CERT_FILE", str(stores["other" if store == "brokers" else "brokers"]))
-    files = read("security.protocol=SSL").ssl
-    assert Ssl.model_validate(files.model_dump()).trusts_system, "a reload dumps and validates the configuration"
+async def wait_with_store(folder, monkeypatch, store, system, **options):
+    """Connects to a broker whose CA is named `brokers`. The arguments say what Java's store and the system trust."""
+    brokers = Authority(folder, "brokers")
+    stores = {"brokers": brokers.ca_file, "other": Authority(folder, "other").ca_file}
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djavax.net.ssl.trustStore={stores.get(store, store)}")
+    monkeypatch.setenv("SSL_CERT_FILE", str(stores[system]))
+    (folder / "client.properties").write_text("security.protocol=SSL")
     async with FakeCluster(tls=server_context(Ssl(cert_file=brokers.sign("broker").both_file), "none")) as cluster:
-        found = await tidegate.wait_async(str(cluster.brokers[1].address), command_config="client.properties")
-    assert found.brokers == (1,)
-    assert ("trustStore: is ignored: login.conf" in caplog.text) == (store == "broken")
+        return await tidegate.wait_async(str(cluster.brokers[1].address), command_config="client.properties", **options)
+
+
+async def test_store_is_trusted(tmp_path, monkeypatch, caplog):
+    assert (await wait_with_store(tmp_path, monkeypatch, "brokers", system="other")).brokers == (1,)
+    assert "trustStore" not in caplog.text
+
+
+@pytest.mark.ci
+async def test_store_replaces_the_trust_of_the_system(tmp_path, monkeypatch):
+    with pytest.raises(ConnectionError, match=r"add its CA to the store in -Djavax\.net\.ssl\.trustStore"):
+        await wait_with_store(tmp_path, monkeypatch, "other", system="brokers", timeout_s=2)
+
+
+@pytest.mark.parametrize("store", ["missing.jks", "NONE"])
+async def test_missing_store_means_the_system_with_a_warning(store, tmp_path, monkeypatch, caplog):
+    (tmp_path / "NONE").touch()
+    assert (await wait_with_store(tmp_path, monkeypatch, store, system="brokers")).brokers == (1,)
+    assert "KAFKA_OPTS: -Djavax.net.ssl.trustStore: names no file that exists, so the system's CAs" in caplog.text
+
+
+def test_store_does_not_count_as_a_configured_ca(tmp_path, monkeypatch):
+    ca_file = Authority(tmp_path).ca_file
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djavax.net.ssl.trustStore={ca_file}")
+    files = read("security.protocol=SSL").ssl
+    assert not Ssl.model_validate(files.model_dump()).has_configured_ca, "a reload dumps and validates the settings"
+    assert read(f"security.protocol=SSL\nssl.truststore.location={ca_file}").ssl.has_configured_ca
+
+
+ISSUER = """security.protocol=SASL_PLAINTEXT
+sasl.mechanism=OAUTHBEARER
+sasl.jaas.config=a.OAuthBearerLoginModule required clientId="app" clientSecret="hunter2";
+sasl.oauthbearer.token.endpoint.url="""
+
+
+@pytest.mark.parametrize("store", ["login.conf", "."])
+@pytest.mark.parametrize(
+    ("properties", "exit_code"),
+    [
+        ("security.protocol=SSL", 2),
+        (f"{ISSUER}https://localhost:1", 2),
+        (f"{ISSUER}http://localhost:1", 0),
+        ("security.protocol=PLAINTEXT", 0),
+        ("security.protocol=SSL\nssl.truststore.location={ca_file}", 0),
+    ],
+)
+def test_unreadable_store_is_refused_only_where_tls_uses_it(properties, exit_code, store, tmp_path, monkeypatch):
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djavax.net.ssl.trustStore={store}")
+    read(properties.format(ca_file=Authority(tmp_path).ca_file))
+    result = CliRunner().invoke(command, ["check", "--files", "client.properties"])
+    assert result.exit_code == exit_code
+    assert (
+        ("-Djavax.net.ssl.trustStore: " in result.stderr) == ("remove the option" in result.stderr) == bool(exit_code)
+    )
 
 
 @pytest.mark.parametrize("option", ['unsecuredLoginStringClaim_sub="ann"', 'clientId="${unset}"'])
