@@ -15,7 +15,8 @@ from typing import Any, Final
 
 import uvloop
 
-from tidegate.backend.cluster import Backend, StartError
+from tidegate.backend.cluster import Backend, FailedWhileStarting, StartError
+from tidegate.backend.failures import is_disk_fault
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.settings_from_config import node_tls_of, settings_of, tls_of
 from tidegate.backend.storage.errors import StorageError
@@ -121,7 +122,7 @@ def run(config: BackendConfig) -> int:
         return uvloop.run(serve(config, _print))
     except (StartError, ConfigError) as error:
         _print(f"tidegate: {error}")
-        return UNUSABLE
+        return FAILED if isinstance(error, FailedWhileStarting) else UNUSABLE
 
 
 def restore_from(source: Path, config: BackendConfig) -> int:
@@ -129,7 +130,7 @@ def restore_from(source: Path, config: BackendConfig) -> int:
     from `source`, which is a backup or the data directory of other controllers.
 
     Returns:
-        The exit code: `DONE` or `UNUSABLE`.
+        The exit code: `DONE`, `FAILED` or `UNUSABLE`.
     """
     if config.data_dir is None:
         _print("tidegate: --restore needs a data_dir in the configuration")
@@ -145,7 +146,7 @@ def restore_from(source: Path, config: BackendConfig) -> int:
         )
     except (StorageError, ConfigError) as error:
         _print(f"tidegate: {error}")
-        return UNUSABLE
+        return FAILED if is_disk_fault(error) else UNUSABLE
     _print(f"tidegate backend restored the nodes {settings.local_ids} from {used}, up to offset {offset}")
     return DONE
 

@@ -17,7 +17,7 @@ from types import TracebackType
 from typing import Final, Self, final
 
 from tidegate.backend.cluster_settings import BrokerNode, ClusterSettings
-from tidegate.backend.failures import explain
+from tidegate.backend.failures import explain, is_disk_fault
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.admin import Admin
 from tidegate.backend.net.broker.missing_topics import MissingTopics
@@ -49,6 +49,11 @@ PROGRESS_INTERVAL_S: Final = 5.0
 
 class StartError(Exception):
     """The cluster cannot start as configured; the message says what to change."""
+
+
+@final
+class FailedWhileStarting(StartError):
+    """The configuration is usable, but a node has failed during the start, for example because its disk is full."""
 
 
 @final
@@ -167,6 +172,8 @@ class Backend:
             explanation = explain(error)
             if explanation is None:
                 raise
+            if is_disk_fault(error):
+                raise FailedWhileStarting(explanation) from error
             raise StartError(explanation) from error
         for node in self.settings.brokers:
             if not self.settings.runs(node.node_id):
@@ -218,7 +225,7 @@ class Backend:
 
     async def _watch(self, starting: asyncio.Task[None]) -> None:
         """Wait for the task `starting`, which starts the nodes, and log the progress at intervals. If a node fails,
-        cancel the task and raise `StartError`.
+        cancel the task and raise `FailedWhileStarting`.
         """
         tasks = [starting, asyncio.create_task(self.failed.wait())]
         try:
@@ -230,7 +237,7 @@ class Backend:
             await asyncio.gather(*tasks, return_exceptions=True)
         if self._failures:
             component, explanation = next(iter(self._failures.items()))
-            raise StartError(f"{component} has failed: {explanation}")
+            raise FailedWhileStarting(f"{component} has failed: {explanation}")
         starting.result()
 
     def _progress(self) -> list[str]:

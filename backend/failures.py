@@ -1,9 +1,11 @@
 """Explains the cause and remedy of errors that an operator can repair, such as a port in use or a damaged file."""
 
+import errno
+
 from tidegate.backend.net.controller.active_controller import StaleBrokerEpoch
 from tidegate.backend.net.listener.listener import BindError
 from tidegate.backend.raft.replica import TruncationBelowHighWatermark
-from tidegate.backend.storage.errors import LOST_DATA, StorageError
+from tidegate.backend.storage.errors import LOST_DATA, DiskFailed, StorageError
 
 
 def explain(error: BaseException) -> str | None:
@@ -21,3 +23,10 @@ def explain(error: BaseException) -> str | None:
             return f"{error}; give each node to only one process with the key `local`"
         case _:
             return None
+
+
+def is_disk_fault(error: BaseException) -> bool:
+    """Return whether `error` means that the disk is full or broken. Other errors of a directory, such as a missing
+    permission, are mistakes in the setup.
+    """
+    return isinstance(error, DiskFailed) and error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EIO)

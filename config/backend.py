@@ -124,7 +124,8 @@ class BackendConfig(Section):
     """Id of the cluster. Use the same id for all nodes of the cluster."""
     data_dir: File | None = None
     """Directory for the metadata logs and snapshots, with one folder for each node. If null, the logs and snapshots are
-    kept only in memory.
+    kept only in memory. If the process runs a controller and a broker listens on more than loopback, you must set this
+    key, to a directory or to null.
     """
     local: Annotated[tuple[NodeId, ...], Entries(1, 100), SPLIT_AT_COMMAS] | None = None
     """One backend process can run several nodes (brokers and controllers). This key lists the ids of the nodes that

@@ -101,7 +101,9 @@ def backend_faults(config: BackendConfig) -> Iterator[Violation]:
             yield ("nodes", index, "id"), "must be unique among the nodes"
         seen.add(node.id)
     yield from _exposed_controllers(config)
+    yield from _bypassed_logins(config)
     yield from _local_faults(config)
+    yield from _data_dir_faults(config)
     yield from _port_faults(config)
 
 
@@ -120,11 +122,51 @@ def _exposed_controllers(config: BackendConfig) -> Iterator[Violation]:
             )
 
 
+def _bypassed_logins(config: BackendConfig) -> Iterator[Violation]:
+    """Check that the nodes use TLS if they run in several processes, and the brokers have logins and an authorizer.
+    Without TLS, a controller cannot tell a node from any other process on its machine.
+    """
+    security = config.security
+    has_logins = security.protocol.startswith("SASL_") or security.client_auth != "none"
+    has_remote_nodes = config.local is not None and any(node.id not in config.local for node in config.nodes)
+    if has_logins and security.authorizer != "none" and has_remote_nodes and config.quorum.ssl.cert_file is None:
+        yield (
+            ("quorum", "ssl"),
+            "required if a cluster with logins and an authorizer runs in several processes, because any process on "
+            "this machine could change the ACLs at a controller's port without a login; set quorum.ssl and "
+            "quorum.allowed_subjects, or remove `local` to run all nodes in one process",
+        )
+
+
+def _data_dir_faults(config: BackendConfig) -> Iterator[Violation]:
+    """Check that a process that runs a controller has a `data_dir` where it needs one. If other machines can use the
+    cluster, the file must say explicitly that the metadata is kept only in memory.
+    """
+    controllers = {node.id for node in config.nodes if "controller" in node.roles}
+    local = controllers if config.local is None else controllers & set(config.local)
+    if config.data_dir is not None or not local:
+        return
+    if local != controllers:
+        yield (
+            ("data_dir",),
+            "required if the controllers run in several processes, because a controller must remember its vote "
+            "after a restart",
+        )
+    elif "data_dir" not in config.model_fields_set and any(
+        node.listen is not None and not node.listen.is_loopback for node in config.nodes
+    ):
+        yield (
+            ("data_dir",),
+            "required if a broker listens on more than loopback, because a restart would lose all topics, ACLs and "
+            "credentials; name a folder, or write `data_dir: null` to keep them only in memory",
+        )
+
+
 def _local_faults(config: BackendConfig) -> Iterator[Violation]:
     """Check the key `local`, which lists the nodes that this process runs.
 
     Each entry must be a configured node. If a controller runs in another process, the controllers need addresses that
-    other processes can connect to, and a controller in this process needs a `data_dir`.
+    other processes can connect to.
     """
     if config.local is None:
         return
@@ -137,12 +179,6 @@ def _local_faults(config: BackendConfig) -> Iterator[Violation]:
     controllers = {node.id for node in config.nodes if "controller" in node.roles}
     if controllers <= set(config.local):
         return
-    if config.data_dir is None and controllers & set(config.local):
-        reason = (
-            "required if the controllers run in several processes, because a controller must remember its vote "
-            "after a restart"
-        )
-        yield ("data_dir",), reason
     for index, node in enumerate(config.nodes):
         if node.controller_listen is not None and node.controller_listen.is_wildcard:
             yield ("nodes", index, "controller_listen"), "must be an address that the other processes can connect to"

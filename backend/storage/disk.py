@@ -290,7 +290,7 @@ class _Health:
     """
 
     def __init__(self) -> None:
-        self._failure: str | None = None
+        self._failure: tuple[str, int | None] | None = None
 
     @contextlib.contextmanager
     def of(self, path: str, action: str) -> Iterator[None]:
@@ -298,9 +298,9 @@ class _Health:
         has failed, the context manager raises `DiskFailed` without running its block.
         """
         if self._failure is not None:
-            raise DiskFailed(self._failure)
+            raise DiskFailed(*self._failure)
         try:
             yield
         except OSError as error:
-            self._failure = f"{path}: cannot {action}: {error.strerror}{_REMEDIES.get(error.errno, '')}"
-            raise DiskFailed(self._failure) from error
+            self._failure = f"{path}: cannot {action}: {error.strerror}{_REMEDIES.get(error.errno, '')}", error.errno
+            raise DiskFailed(*self._failure) from error

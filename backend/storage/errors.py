@@ -29,7 +29,14 @@ class DiskFailed(StorageError):
     unknown until the storage is opened again.
 
     A failed sync is never retried, because the kernel may have discarded the data that it could not write.
+
+    Attributes:
+        errno: The error number of the operating system, if it has reported the failure.
     """
+
+    def __init__(self, message: str, errno: int | None = None) -> None:
+        super().__init__(message)
+        self.errno = errno
 
 
 class CorruptFile(StorageError):

@@ -61,7 +61,7 @@ def restore(
             staging_directory(data_dir, node_id).rename(node_directory(data_dir, node_id))
         FileDisk(data_dir).sync()
     except OSError as error:
-        raise DiskFailed(f"{error.filename}: {error.strerror}") from error
+        raise DiskFailed(f"{error.filename}: {error.strerror}", error.errno) from error
     except CorruptFile as error:
         raise WrongDirectory(f"{error.path} is damaged: {error.reason}. Name another node's directory.") from error
     return latest.directory, latest.storage.log_end_offset - 1

@@ -64,7 +64,10 @@ def content(image: Image) -> dict[str, Any]:
         "acl_ids": {acl_id: acl for acl, acl_id in image.acls.ids.items()},
         "quotas": {entity: dict(of.items()) for entity, of in image.client_quotas.entities.items()},
         "scram": {user: dict(of.items()) for user, of in image.scram.users.items()},
-        "patterns": {pattern: sorted(a.principal for a in of) for pattern, of in image.acls.by_pattern.items()},
+        "patterns": {
+            pattern: sorted(acl.principal for acls in of.values() for acl in acls)
+            for pattern, of in image.acls.by_pattern.items()
+        },
         "prefixes": {of: dict(lengths.items()) for of, lengths in image.acls.prefix_lengths.items()},
         "tokens": {token_id: token.expiration_timestamp for token_id, token in image.tokens.by_id.items()},
         "features": dict(image.features.items()),

@@ -121,10 +121,17 @@ class Access:
         """Whether the client is allowed to perform the operation on the named resource."""
         if self.settings is None or self.client.principal in self.settings.super_users:
             return True
-        acls = self.acls.of_resource(resource, name)
-        if not acls:
+        patterns = self.acls.of_resource(resource, name)
+        if not patterns:
             return self.settings.allow_everyone_if_no_acl_found
-        permissions = {acl.permission_type for acl in acls if self._matches(acl, operation)}
+        permissions = {
+            acl.permission_type
+            for acls in patterns
+            for principal in (self.client.principal, WILDCARD_PRINCIPAL)
+            for host in (self.client.host, WILDCARD)
+            for acl in acls.get((principal, host), ())
+            if _covers(acl, operation)
+        }
         return _ALLOW in permissions and _DENY not in permissions
 
     def allows_on_cluster(self, operation: AclOperation) -> bool:
@@ -137,11 +144,8 @@ class Access:
         """
         return sum(1 << operation for operation in _OPERATIONS_OF[resource] if self.allows(operation, resource, name))
 
-    def _matches(self, acl: StandardAcl, operation: AclOperation) -> bool:
-        if acl.principal not in (self.client.principal, WILDCARD_PRINCIPAL):
-            return False
-        if acl.host not in (self.client.host, WILDCARD):
-            return False
-        if acl.operation in (AclOperation.ALL, operation):
-            return True
-        return acl.permission_type == _ALLOW and acl.operation in _IMPLIED_BY.get(operation, ())
+
+def _covers(acl: StandardAcl, operation: AclOperation) -> bool:
+    if acl.operation in (AclOperation.ALL, operation):
+        return True
+    return acl.permission_type == _ALLOW and acl.operation in _IMPLIED_BY.get(operation, ())

@@ -5,18 +5,23 @@ authorizes clients.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
-from typing import Final, Self, final
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import chain
+from typing import Final, Self, TypeAlias, TypeVar, final
 
-from rpds import HashTrieMap
+from rpds import HashTrieMap, HashTrieSet
 
 from tidegate.backend.metadata.image.errors import ReplayError
 from tidegate.backend.metadata.image.records import AccessControlEntryRecord, RemoveAccessControlEntryRecord, Uuid
 from tidegate.backend.metadata.image.sorting import sort
+from tidegate.codec.acl_names import RESOURCE_TYPES
 from tidegate.codec.pausing import Pausing
 
 WILDCARD: Final = "*"
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 
 @final
@@ -118,64 +123,73 @@ class AclFilter:
 
 Pattern = tuple[int, int, str]
 """Resource type, pattern type, name."""
+PatternAcls: TypeAlias = "HashTrieMap[tuple[str, str], tuple[StandardAcl, ...]]"
+"""The ACLs of one pattern, by principal and host. A tuple is short, because its ACLs differ only in the operation and
+the permission type.
+"""
 _LITERAL: Final = int(PatternType.LITERAL)
 _PREFIXED: Final = int(PatternType.PREFIXED)
 _NO_LENGTHS: Final[HashTrieMap[int, int]] = HashTrieMap()
+_NO_PATTERN_ACLS: Final[PatternAcls] = HashTrieMap()
+_NO_ACLS: Final[HashTrieSet[StandardAcl]] = HashTrieSet()
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AclsImage:
-    """All ACLs.
+    """All ACLs. Adding an ACL, removing it, and authorizing a client do not visit unrelated ACLs.
 
     Attributes:
         by_id: Id to ACL.
         ids: ACL to id; each ACL exists once.
         by_pattern: Resource type, pattern type and name to the ACLs of that pattern.
+        by_principal: Principal to its ACLs.
         prefix_lengths: Resource type to the lengths of its prefix patterns, each with the number of patterns of that
             length. A lookup tries only these lengths, which are few, instead of every prefix of a name.
     """
 
     by_id: HashTrieMap[Uuid, StandardAcl]
     ids: HashTrieMap[StandardAcl, Uuid]
-    by_pattern: HashTrieMap[Pattern, tuple[StandardAcl, ...]]
+    by_pattern: HashTrieMap[Pattern, PatternAcls]
+    by_principal: HashTrieMap[str, HashTrieSet[StandardAcl]]
     prefix_lengths: HashTrieMap[int, HashTrieMap[int, int]]
 
     @classmethod
     def empty(cls) -> Self:
         """Return an image that has no ACLs."""
-        return cls(by_id=HashTrieMap(), ids=HashTrieMap(), by_pattern=HashTrieMap(), prefix_lengths=HashTrieMap())
-
-    def matching(self, acl_filter: AclFilter) -> Pausing[Iterator[tuple[Uuid, StandardAcl]]]:
-        """The ACLs that a filter selects, sorted."""
-        return sort(
-            self.by_id.items(), key=lambda item: sort_key(item[1]), where=lambda item: acl_filter.matches(item[1])
+        return cls(
+            by_id=HashTrieMap(),
+            ids=HashTrieMap(),
+            by_pattern=HashTrieMap(),
+            by_principal=HashTrieMap(),
+            prefix_lengths=HashTrieMap(),
         )
 
-    def of_resource(self, resource_type: int, name: str) -> list[StandardAcl]:
-        """Return the ACLs that apply to the resource `name`. An ACL applies if its pattern is the exact name, a prefix
-        of the name, or the wildcard `*`.
+    def matching(self, acl_filter: AclFilter) -> Pausing[Iterator[StandardAcl]]:
+        """The ACLs that a filter selects, sorted."""
+        return sort(self._candidates(acl_filter), key=sort_key, where=acl_filter.matches)
+
+    def of_resource(self, resource_type: int, name: str) -> list[PatternAcls]:
+        """Return the ACLs of each pattern that applies to the resource `name`, and has ACLs. A pattern applies if it is
+        the exact name, a prefix of the name, or the wildcard `*`.
         """
         literals = (name,) if name == WILDCARD else (name, WILDCARD)
         patterns = [(resource_type, _LITERAL, literal) for literal in literals]
         lengths = self.prefix_lengths.get(resource_type, _NO_LENGTHS)
         patterns += [(resource_type, _PREFIXED, name[:length]) for length in lengths if length <= len(name)]
-        found: list[StandardAcl] = []
-        for pattern in patterns:
-            found += self.by_pattern.get(pattern, ())
-        return found
+        return [acls for pattern in patterns if (acls := self.by_pattern.get(pattern)) is not None]
 
     def add(self, record: AccessControlEntryRecord) -> AclsImage:
         """Return a copy of this image with an ACL added."""
         acl = StandardAcl.of(record)
-        pattern = _pattern(acl)
-        before = self.by_pattern.get(pattern, ())
-        after = (*(other for other in before if other != acl), acl)
-        return replace(
-            self,
+        pattern, client = _pattern(acl), (acl.principal, acl.host)
+        before = self.by_pattern.get(pattern, _NO_PATTERN_ACLS)
+        others = (other for other in before.get(client, ()) if other != acl)
+        return AclsImage(
             by_id=self.by_id.insert(record.id, acl),
             ids=self.ids.insert(acl, record.id),
-            by_pattern=self.by_pattern.insert(pattern, after),
+            by_pattern=self.by_pattern.insert(pattern, before.insert(client, (*others, acl))),
+            by_principal=self.by_principal.insert(acl.principal, self._of_principal(acl.principal).insert(acl)),
             prefix_lengths=self.prefix_lengths if before else _updated_lengths(self.prefix_lengths, pattern, 1),
         )
 
@@ -188,15 +202,47 @@ class AclsImage:
         acl = self.by_id.get(record.id)
         if acl is None:
             raise ReplayError(f"no ACL has the id {record.id.hex()}")
-        pattern = _pattern(acl)
-        after = tuple(other for other in self.by_pattern[pattern] if other != acl)
-        return replace(
-            self,
+        pattern, client = _pattern(acl), (acl.principal, acl.host)
+        before = self.by_pattern[pattern]
+        after = _with_entry(before, client, tuple(other for other in before[client] if other != acl))
+        return AclsImage(
             by_id=self.by_id.remove(record.id),
             ids=self.ids.remove(acl),
-            by_pattern=self.by_pattern.insert(pattern, after) if after else self.by_pattern.remove(pattern),
+            by_pattern=_with_entry(self.by_pattern, pattern, after),
+            by_principal=_with_entry(self.by_principal, acl.principal, self._of_principal(acl.principal).remove(acl)),
             prefix_lengths=self.prefix_lengths if after else _updated_lengths(self.prefix_lengths, pattern, -1),
         )
+
+    def _of_principal(self, principal: str) -> HashTrieSet[StandardAcl]:
+        return self.by_principal.get(principal, _NO_ACLS)
+
+    def _candidates(self, acl_filter: AclFilter) -> Iterable[StandardAcl]:
+        """Return ACLs that include all those that the filter selects. They come from the index that has the fewest."""
+        name, principal, host = acl_filter.resource_name, acl_filter.principal, acl_filter.host
+        if name is not None:
+            patterns = self._of_name(acl_filter, name)
+            if principal is not None and host is not None:
+                return chain.from_iterable(acls.get((principal, host), ()) for acls in patterns)
+            if principal is None or sum(map(len, patterns)) < len(self._of_principal(principal)):
+                return (acl for acls in patterns for of_client in acls.values() for acl in of_client)
+        return self.ids if principal is None else self._of_principal(principal)
+
+    def _of_name(self, acl_filter: AclFilter, name: str) -> list[PatternAcls]:
+        """Return the ACLs of each pattern that the filter selects. `name` is the filter's resource name."""
+        resource_types = range(len(RESOURCE_TYPES)) if acl_filter.resource_type == ANY else (acl_filter.resource_type,)
+        if acl_filter.pattern_type == PatternType.MATCH:
+            return [acls for resource_type in resource_types for acls in self.of_resource(resource_type, name)]
+        pattern_types = (_LITERAL, _PREFIXED) if acl_filter.pattern_type == ANY else (acl_filter.pattern_type,)
+        return [
+            self.by_pattern.get((resource_type, pattern_type, name), _NO_PATTERN_ACLS)
+            for resource_type in resource_types
+            for pattern_type in pattern_types
+        ]
+
+
+def _with_entry(index: HashTrieMap[K, V], key: K, value: V) -> HashTrieMap[K, V]:
+    """Return a copy of `index` in which `key` has `value`. If `value` is empty or 0, the copy lacks `key`."""
+    return index.insert(key, value) if value else index.remove(key)
 
 
 def _pattern(acl: StandardAcl) -> Pattern:
@@ -216,9 +262,8 @@ def _updated_lengths(
     if pattern_type != _PREFIXED:
         return prefix_lengths
     lengths = prefix_lengths.get(resource_type, _NO_LENGTHS)
-    count = lengths.get(len(name), 0) + change
-    lengths = lengths.insert(len(name), count) if count else lengths.remove(len(name))
-    return prefix_lengths.insert(resource_type, lengths) if lengths else prefix_lengths.remove(resource_type)
+    lengths = _with_entry(lengths, len(name), lengths.get(len(name), 0) + change)
+    return _with_entry(prefix_lengths, resource_type, lengths)
 
 
 def sort_key(acl: StandardAcl) -> tuple[int, str, int, str, str, int, int]:

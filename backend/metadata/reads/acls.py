@@ -27,8 +27,7 @@ def describe_acls(request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
             "error_message": error.message,
             "resources": [],
         }
-    matching = yield from reader.effective_image.acls.matching(acl_filter)
-    selected = (acl for _, acl in matching)
+    selected = yield from reader.effective_image.acls.matching(acl_filter)
     resources = (
         {
             "resource_type": resource_type,

@@ -58,6 +58,7 @@ class WriteContext:
         num_partitions: The default number of partitions.
         replication_factor: The default replication factor.
         authorizer: The authorizer's settings; None without an authorizer.
+        has_logins: Whether clients log in to the brokers, with SASL or with a certificate.
         tokens: The delegation token settings; None if delegation tokens are disabled.
         controller_id: The node id of the controller, for error messages.
         static_configs: The static configuration of the brokers, for CreateTopics responses.
@@ -68,6 +69,7 @@ class WriteContext:
     num_partitions: int = 1
     replication_factor: int = 1
     authorizer: AuthorizerSettings | None = None
+    has_logins: bool = False
     tokens: TokenSettings | None = None
     controller_id: int = -1
     static_configs: Mapping[str, str] = field(default_factory=dict)

@@ -7,7 +7,8 @@
 
 Only nodes may send the requests of the quorum and of brokers, and the principals in their forwarded requests are
 trusted: Kafka's ClusterAction on the cluster. Kafka's tools send the others with `--bootstrap-controller` (KIP-919), as
-the principal of their certificate. This module calls the replica and the controller, and uses no socket.
+the principal of their certificate. If the brokers have logins and an authorizer, a tool without a certificate is
+refused. This module calls the replica and the controller, and uses no socket.
 """
 
 import asyncio
@@ -15,7 +16,7 @@ from collections.abc import Mapping
 from typing import Any, Final, final
 
 from tidegate.backend.metadata.access.authorizer import AclOperation
-from tidegate.backend.metadata.access.client import Client
+from tidegate.backend.metadata.access.client import ANONYMOUS, Client
 from tidegate.backend.metadata.access.cluster_access import cluster_authorization_error
 from tidegate.backend.metadata.error_responses import error_response
 from tidegate.backend.metadata.reads.dispatch import handle_read
@@ -80,6 +81,10 @@ CONTROLLER_ENDPOINT: Final = 2
 OPERATIONS_OMITTED: Final = -(2**31)
 _NOT_CONTROLLER: Final = "This controller is not the active one."
 _NOT_LEADER: Final = "This controller does not lead the quorum, or no majority confirms that it does."
+_NO_LOGIN: Final = (
+    "The brokers have logins, and this controller's port has none. Connect to a broker instead (--bootstrap-server), "
+    "or set quorum.ssl in the backend's configuration and present a certificate."
+)
 
 
 @final
@@ -149,6 +154,11 @@ class ControllerApis:
         client is authorized.
         """
         api_key, access = header.api_key, self._reader(client).access
+        is_protected = self._security.has_logins and self._security.authorizer is not None
+        if is_protected and client.principal == ANONYMOUS and api_key != ApiKey.API_VERSIONS:
+            # An ACL for `User:*`, or `allow_everyone_if_no_acl_found`, is meant for clients that have logged in.
+            code = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+            return error_response(api_key, header.api_version, request, code, _NO_LOGIN)
         if api_key == ApiKey.DESCRIBE_CLUSTER and not access.allows_on_cluster(AclOperation.ALTER):
             # Only a controller requires this permission. A broker describes the cluster to every client.
             code = ErrorCode.CLUSTER_AUTHORIZATION_FAILED

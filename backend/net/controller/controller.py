@@ -159,6 +159,7 @@ class Controller:
             controller_id=self._leader.leader_id,
             static_configs=self._defaults.static_configs,
             authorizer=self._security.authorizer,
+            has_logins=self._security.has_logins,
             tokens=self._security.tokens,
         )
         active = self._require_active()

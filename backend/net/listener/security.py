@@ -39,6 +39,11 @@ class Security:
         """Whether clients must authenticate with SASL."""
         return self.protocol.startswith("SASL_")
 
+    @property
+    def has_logins(self) -> bool:
+        """Whether clients log in, with SASL or with a certificate."""
+        return self.is_sasl or (self.tls is not None and self.tls.verify_mode != ssl.CERT_NONE)
+
 
 NO_SECURITY: Final = Security()
 """Plaintext without authentication or authorization."""

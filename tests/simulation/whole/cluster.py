@@ -15,6 +15,7 @@ from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import produced
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import BrokerNode, embedded
+from tidegate.backend.metadata.access.authorizer import AuthorizerSettings
 from tidegate.backend.metadata.access.client import ANONYMOUS_CLIENT
 from tidegate.backend.metadata.reads.dispatch import Reader
 from tidegate.backend.metadata.writes.dispatch import WRITES
@@ -43,6 +44,14 @@ OLD_TOPICS = {node_id: f"old-{node_id}" for node_id in BROKERS}
 SICK = ("down", "paused", "unreachable", "stuck", "without heartbeats")
 LARGE_READS = 0.05
 """The share of the reads of configs and ACLs that take a broker up to 200 ms, as large ones do."""
+_LOGINS = Security(
+    protocol="SASL_PLAINTEXT",
+    passwords=PASSWORDS,
+    # Brokers with logins store ACLs only if they have an authorizer. These ACLs are data, and must not stop a client.
+    authorizer=AuthorizerSettings(
+        super_users=frozenset(f"User:{name}" for name in PASSWORDS), allow_everyone_if_no_acl_found=True
+    ),
+)
 _FORWARDED = {*WRITES, ApiKey.DESCRIBE_QUORUM}
 
 
@@ -84,7 +93,7 @@ class Cluster:
 
     def __init__(self, note, *, is_patched, addresses=BROKERS, controllers=3, has_logins=False, **sasl):
         brokers = tuple(_broker_node(node_id, *address) for node_id, address in addresses.items())
-        security = Security(protocol="SASL_PLAINTEXT", passwords=PASSWORDS, **sasl) if has_logins else None
+        security = replace(_LOGINS, **sasl) if has_logins else None
         self.backend = _with_empty_disks(replace(embedded(controllers=controllers, security=security), brokers=brokers))
         self.has_logins = has_logins
         self.log_number = 0

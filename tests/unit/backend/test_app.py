@@ -64,6 +64,7 @@ def test_advertised_host_may_differ_from_listen_address() -> None:
     config = parse_backend(
         """
 cluster_id: c
+data_dir: null
 nodes:
   - {id: 7, roles: [broker], listen: "0.0.0.0:9092", advertised_host: kafka-7, replay_delay_ms: 5, publish_delay_ms: 6}
   - {id: 8, roles: [controller], controller_listen: "127.0.0.1:9093"}
@@ -252,6 +253,35 @@ def test_full_disk_names_the_remedy(when, tmp_path, monkeypatch, caplog):
     assert "unexpected" not in caplog.text
     monkeypatch.undo()
     assert asyncio.run(app.serve(config, lambda _: os.kill(os.getpid(), signal.SIGTERM))) == 0
+
+
+@pytest.mark.parametrize(
+    ("call", "number", "content", "exit_code"),
+    [
+        ("mkdir", errno.ENOSPC, None, 1),
+        ("pwrite", errno.ENOSPC, b"cluster.id", 1),
+        ("pwrite", errno.EDQUOT, b"cluster.id", 1),
+        ("pwrite", errno.EIO, b"cluster.id", 1),
+        ("pwrite", errno.ENOSPC, b"PLAINTEXT", 1),
+        ("mkdir", errno.EACCES, None, 2),
+        ("mkdir", errno.EROFS, None, 2),
+    ],
+)
+def test_exit_code_tells_a_full_disk_from_a_wrong_setup(
+    call, number, content, exit_code, tmp_path, monkeypatch, capsys
+):
+    real = getattr(os, call)
+
+    def fail(*arguments, **keywords):
+        if content is None or content in bytes(arguments[1]):
+            raise OSError(number, os.strerror(number))
+        return real(*arguments, **keywords)
+
+    config = parse_backend(config_text(free_port(), free_port(), data_dir=str(tmp_path)), "f", {})
+    with monkeypatch.context() as patched:
+        patched.setattr(os, call, fail)
+        assert app.run(config) == exit_code
+    assert os.strerror(number) in capsys.readouterr().err
 
 
 async def test_metadata_survives_a_restart(tmp_path: Path) -> None:

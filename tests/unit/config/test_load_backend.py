@@ -36,7 +36,7 @@ def test_minimal_file_has_all_defaults() -> None:
 
 def test_node_with_both_roles() -> None:
     node = '{id: 1, roles: "controller, broker", listen: "h:1", controller_listen: "localhost:2"}'
-    config = parse_backend(f"cluster_id: c\nnodes: [{node}]\n", "f.yaml", {})
+    config = parse_backend(f"cluster_id: c\ndata_dir: null\nnodes: [{node}]\n", "f.yaml", {})
     assert config.nodes[0].roles == ("controller", "broker")
 
 
@@ -102,7 +102,7 @@ def test_values_from_the_environment() -> None:
         ),
         (
             f"cluster_id: c\nnodes:\n- {BROKER}\n- {CONTROLLER}\n- {{id: 1, roles: [broker], listen: '0.0.0.0:9093', "
-            "advertised_host: h}\n",
+            "advertised_host: h}\ndata_dir: null\n",
             [
                 "f.yaml:5: nodes[2].id: must be unique among the nodes",
                 "f.yaml:5: nodes[2].listen: uses the same port as controller_listen of node 2",
@@ -274,3 +274,49 @@ def test_ignored_security_keys_are_rejected(security: str, expected: list[str]) 
 def test_super_users_as_list_or_text(users: str) -> None:
     text = BOTH + f"security: {{authorizer: standard, super_users: {users}}}\n"
     assert parse_backend(text, "f.yaml", {}).security.super_users == ("User:a", "User:CN=b,O=c")
+
+
+EXPOSED = BOTH.replace('"127.0.0.1:9092"', '"0.0.0.0:9092", advertised_host: kafka')
+
+
+@pytest.mark.parametrize("text", [EXPOSED, EXPOSED + "local: [2]\n", BOTH.replace("127.0.0.1:9092", "10.0.0.1:9092")])
+def test_cluster_for_other_machines_must_say_where_its_data_is(text):
+    (fault,) = faults(text)
+    assert "data_dir: required if a broker listens on more than loopback" in fault
+    assert "name a folder, or write `data_dir: null`" in fault
+    assert parse_backend(text + "data_dir: null\n", "f.yaml", {}).data_dir is None
+    assert str(parse_backend(text + "data_dir: data\n", "f.yaml", {}).data_dir) == "data"
+
+
+@pytest.mark.parametrize("line", ["data_dir: ${DIR}", "data_dir: ''"])
+def test_empty_data_dir_does_not_mean_memory(line):
+    (fault,) = faults(f"{EXPOSED}{line}\n", DIR="")
+    assert "data_dir: " in fault
+
+
+def test_broker_alone_needs_no_data_dir():
+    assert parse_backend(EXPOSED + "local: [1]\n", "f.yaml", {}).data_dir is None
+
+
+@pytest.mark.parametrize("local", ["[1]", "[2]"])
+@pytest.mark.parametrize(
+    "logins",
+    [
+        "protocol: SASL_PLAINTEXT",
+        "protocol: SSL, ssl: {ca_file: f, cert_file: f}, client_auth: required",
+        "protocol: SSL, ssl: {ca_file: f, cert_file: f}, client_auth: optional",
+    ],
+)
+def test_several_processes_with_logins_and_an_authorizer_need_tls_between_nodes(logins, local):
+    protected = f"{BOTH}security: {{{logins}, authorizer: standard}}\n"
+    (fault,) = faults(f"{protected}local: {local}\n")
+    assert "quorum.ssl: required if a cluster with logins and an authorizer runs in several processes" in fault
+    assert "set quorum.ssl and quorum.allowed_subjects, or remove `local`" in fault
+    for accepted in (
+        f"{protected}{NODE_TLS}local: {local}\n",
+        protected,
+        f"{protected}local: [1, 2]\n",
+        f"{BOTH}security: {{{logins}}}\nlocal: {local}\n",
+        f"{BOTH}security: {{authorizer: standard}}\nlocal: {local}\n",
+    ):
+        assert parse_backend(accepted, "f.yaml", {}).nodes

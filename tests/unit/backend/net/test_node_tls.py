@@ -11,6 +11,7 @@ from typing import Any, Final
 import psutil
 import pytest
 
+from tests.support.acl_requests import acl_filter, creation
 from tests.support.certificates import Authority, Identity
 from tests.support.kafka.ports import free_ports
 from tests.support.state_client import StateClient
@@ -165,6 +166,28 @@ async def test_controller_describes_itself_only_with_permission(tmp_path: Path) 
         ):
             response = (await client.ask(api_key, 2, body)).body
             assert response["error_code"] == ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+
+
+async def test_controller_of_one_process_serves_nobody_who_bypasses_the_login(tmp_path):
+    security = "security: {protocol: SASL_PLAINTEXT, authorizer: standard, allow_everyone_if_no_acl_found: true}"
+    processes = Processes(tmp_path, security)
+    async with (
+        Backend(settings_of(processes.config("[1, 2]"))) as backend,
+        await StateClient.open(processes.controller) as client,
+    ):
+        for api_key, version, body in (
+            (ApiKey.CREATE_TOPICS, 7, create_topic("t")),
+            (ApiKey.CREATE_ACLS, 3, {"creations": [creation("t", "User:eve")]}),
+            (ApiKey.DESCRIBE_ACLS, 3, acl_filter()),
+            (ApiKey.DESCRIBE_CLUSTER, 2, {"endpoint_type": 2}),
+            (ApiKey.DESCRIBE_QUORUM, 2, {"topics": []}),
+        ):
+            response = await client.ask(api_key, version, body)
+            assert response.errors() == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
+            assert "Connect to a broker instead" in str(response.body)
+        assert not backend.controller.image.topics.by_name
+        assert not backend.controller.image.acls.by_id
+        assert (await client.ask(ApiKey.API_VERSIONS, 0)).errors() == {0}
 
 
 async def test_certificate_of_the_ca_does_not_make_a_node(
