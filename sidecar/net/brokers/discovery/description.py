@@ -58,9 +58,14 @@ async def advertised(
     return book.update(described, metadata.brokers)
 
 
-async def _description(connection: BrokerConnection) -> _Description:
+def ensure_broker(connection: BrokerConnection) -> None:
+    """Raises `BrokerUnavailable` if the connection leads to a controller's listener, which serves no clients."""
     if ApiKey.METADATA not in connection.versions and ApiKey.VOTE in connection.versions:
         raise BrokerUnavailable("versions", "this is the port of a controller; use the port of a broker")
+
+
+async def _description(connection: BrokerConnection) -> _Description:
+    ensure_broker(connection)
     if connection.version(ApiKey.DESCRIBE_CLUSTER) is not None:
         response = await connection.call_newest(ApiKey.DESCRIBE_CLUSTER, {"include_fenced_brokers": True})
         if not response["error_code"]:

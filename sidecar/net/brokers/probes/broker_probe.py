@@ -55,7 +55,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     in_time,
 )
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
-from tidegate.sidecar.net.brokers.discovery.description import cluster_id_in, describe, ids_differ
+from tidegate.sidecar.net.brokers.discovery.description import cluster_id_in, describe, ensure_broker, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.probes.admission import Admission, Event, State
 from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
@@ -615,6 +615,7 @@ class BrokerProbe:
         self.address.keep(connection.address)
         self.address.was_tried.set()
         try:
+            ensure_broker(connection)
             if spare is None:
                 if connection.session is None:
                     await connection.log_in(self.login, self._connector.timeout_ms)
