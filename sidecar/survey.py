@@ -15,6 +15,7 @@ from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.net.brokers.commands.cluster_client import TIMEOUTS, ClusterClient, Timeouts
 from tidegate.sidecar.net.brokers.commands.waiter import CaughtUp, NotCaughtUp, wait_caught_up
 from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 
 __all__ = [
     "BrokerPosition",
@@ -23,6 +24,7 @@ __all__ = [
     "ClusterSupport",
     "ClusterUnreachable",
     "Head",
+    "LoginAttempts",
     "NoHead",
     "NodeId",
     "NotCaughtUp",
@@ -49,20 +51,23 @@ async def surveying(
     timeouts: Timeouts = TIMEOUTS,
     allowed_hosts: Sequence[str] = (),
     address_map: Sequence[AddressMapping] = (),
+    attempts: LoginAttempts | None = None,
 ) -> AsyncIterator[ClusterClient]:
     """Provides a client of the cluster, and closes it on exit.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
     """
-    client = ClusterClient(bootstrap, security, timeouts, allowed_hosts, address_map)
+    client = ClusterClient(bootstrap, security, timeouts, allowed_hosts, address_map, attempts)
     try:
         yield client
     finally:
         client.close()
 
 
-def surveying_cluster(cluster: Cluster) -> contextlib.AbstractAsyncContextManager[ClusterClient]:
+def surveying_cluster(
+    cluster: Cluster, attempts: LoginAttempts | None = None
+) -> contextlib.AbstractAsyncContextManager[ClusterClient]:
     """Returns a context manager that provides a `ClusterClient` with the settings of the configuration section
     `cluster`.
     """
@@ -71,6 +76,7 @@ def surveying_cluster(cluster: Cluster) -> contextlib.AbstractAsyncContextManage
         cluster.security,
         allowed_hosts=cluster.allowed_hosts,
         address_map=cluster.address_map,
+        attempts=attempts,
     )
 
 

@@ -120,7 +120,7 @@ def prepare(
     """
     from tidegate.config.cluster_arguments import load_cluster
     from tidegate.runtime.required_guarantee import parse_required
-    from tidegate.sidecar.survey import surveying_cluster, wait_caught_up
+    from tidegate.sidecar.survey import LoginAttempts, surveying_cluster, wait_caught_up
 
     if not isinstance(brokers, int):
         raise TypeError("brokers must be a number; their addresses belong in bootstrap")
@@ -137,7 +137,7 @@ def prepare(
     cluster = load_cluster(bootstrap, command_config, security, address_mappings(address_map), interface=interface)
 
     async def survey() -> CaughtUp:
-        async with surveying_cluster(cluster) as client:
+        async with surveying_cluster(cluster, LoginAttempts(retries_scram=True)) as client:
             return await wait_caught_up(
                 client,
                 brokers=brokers,

@@ -9,6 +9,8 @@ rules apply:
     the secret is replaced                  the new secret is tried at once
 
 A login during the pause fails with the reason of the last rejection, so the caller needs no special case for the pause.
+
+A command can instead retry a rejected SCRAM login, because a late broker may not know a user that was just created.
 """
 
 import asyncio
@@ -17,9 +19,14 @@ from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed
+from tidegate.sidecar.net.credentials.sasl import Credentials, CredentialsRejected, LoginFailed
 
 PAUSE_S: Final = 30.0
+SCRAM_RETRIES_S: Final = (0.5, 1.5, 3.0, 5.0)
+"""The times at which a command retries a SCRAM login, counted from the first rejection.
+
+Other mechanisms are not retried. Their accounts are kept outside the metadata log, and can be locked.
+"""
 _SECRETS_MAX: Final = 16
 _BROKERS_MAX: Final = 1000
 
@@ -69,11 +76,26 @@ class LoginAttempts:
 
     Args:
         pause_s: how long a rejected secret is not tried again. With 0, the results are only recorded.
+        retries_scram: whether `take_retry` grants the retries of `SCRAM_RETRIES_S`.
     """
 
-    def __init__(self, pause_s: float = 0.0) -> None:
+    def __init__(self, pause_s: float = 0.0, *, retries_scram: bool = False) -> None:
         self._pause_s = pause_s
         self._by_secret: dict[object, _Verdicts] = {}
+        self._retries_s = list(SCRAM_RETRIES_S) if retries_scram else []
+        self._scram_rejected_s: float | None = None
+
+    def take_retry(self) -> float | None:
+        """Uses up one retry of a rejected SCRAM login, and returns the delay before that retry, in seconds.
+
+        Returns None if no SCRAM login was rejected, if any broker has accepted a login, or if no retry is left.
+        """
+        if self._scram_rejected_s is None or not self._retries_s:
+            return None
+        elapsed_s = asyncio.get_running_loop().time() - self._scram_rejected_s
+        if elapsed_s > SCRAM_RETRIES_S[-1]:
+            return None
+        return max(0.0, self._retries_s.pop(0) - elapsed_s)
 
     def is_rejected(self, credentials: Credentials) -> bool:
         """Returns whether the latest login with these credentials was rejected."""
@@ -98,7 +120,11 @@ class LoginAttempts:
                 verdicts.reason = str(error)
                 if self._pause_s:
                     verdicts.paused_until_s[broker] = now_s() + self._pause_s
+                is_scram = isinstance(error, CredentialsRejected) and credentials.mechanism.startswith("SCRAM-")
+                if is_scram and self._scram_rejected_s is None:
+                    self._scram_rejected_s = now_s()
                 raise
+            self._retries_s.clear()
             if len(verdicts.accepting) < _BROKERS_MAX:
                 verdicts.accepting.add(broker)
             verdicts.is_rejected = False

@@ -97,6 +97,9 @@ class Attempts(Protocol):
         currently blocked.
         """
 
+    def take_retry(self) -> float | None:
+        """Returns the delay in seconds after which to retry a rejected login, or None if it must not be retried."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Credentials:
@@ -210,6 +213,10 @@ class LoginFailed(Exception):
     """
 
 
+class CredentialsRejected(LoginFailed):
+    """Raised when a broker offers the SASL mechanism, but does not accept the credentials."""
+
+
 class SaslConnection(Protocol):
     """The part of a broker connection that the function `login` uses."""
 
@@ -292,7 +299,7 @@ async def _authenticate(connection: SaslConnection, credentials: Credentials | R
                 f" as {credentials.username!r}" if isinstance(credentials, Credentials) and credentials.username else ""
             )
             remedy = _remedy(credentials) if isinstance(credentials, Credentials) else ""
-            raise LoginFailed(f"SASL {mechanism} login{who} failed: {_printable(reason)}{remedy}")
+            raise CredentialsRejected(f"SASL {mechanism} login{who} failed: {_printable(reason)}{remedy}")
         lifetime_ms = response.get("session_lifetime_ms", 0)
         return bytes(response["auth_bytes"])
 

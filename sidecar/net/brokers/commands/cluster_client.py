@@ -31,8 +31,9 @@ from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.discovery.description import describe, ids_differ
-from tidegate.sidecar.net.brokers.discovery.discovery import Discovery
+from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable, Discovery
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +61,7 @@ class ClusterClient:
 
     Args:
         allowed_hosts, address_map: the values of these keys in the configuration section `cluster`.
+        attempts: see `Access`.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
@@ -72,6 +74,7 @@ class ClusterClient:
         timeouts: Timeouts = TIMEOUTS,
         allowed_hosts: Sequence[str] = (),
         address_map: Sequence[AddressMapping] = (),
+        attempts: LoginAttempts | None = None,
     ) -> None:
         self.counters = Counters()
         self.own_addresses: set[tuple[str, int]] = set()
@@ -83,7 +86,12 @@ class ClusterClient:
         self._cluster = Cluster(self._turn, settings)
         self._probes = ProbeSchedule(self._cluster, self._turn)
         connector = Connector(
-            security, timeouts.connect_ms, bootstrap=bootstrap, allowed_hosts=allowed_hosts, address_map=address_map
+            security,
+            timeouts.connect_ms,
+            bootstrap=bootstrap,
+            allowed_hosts=allowed_hosts,
+            address_map=address_map,
+            attempts=attempts,
         )
         self._monitor = BrokerMonitor(self, self._probes, connector)
         self._discovery = Discovery(self._monitor, bootstrap, timeouts.response_ms)
@@ -128,6 +136,8 @@ class ClusterClient:
     def unreached(self) -> list[str]:
         """Returns a message for each server that has not responded yet, or to which the connection has failed."""
         connector = self._monitor.connector
+        if not self._listed and connector.access.is_rejected and self._discovery.fault:
+            return [self._discovery.fault]
         if not self._listed:
             return [f"{server}: no response yet; {connector.remedy(server)}" for server in connector.hosts.bootstrap]
         clauses = []
@@ -251,7 +261,12 @@ class ClusterClient:
         Raises:
             ClusterUnreachable: no server has returned the list of brokers.
         """
-        listing = await self._discovery.list_brokers()
+        try:
+            listing = await self._discovery.list_brokers()
+        except ClusterUnreachable as error:
+            # Waiting for the servers that are down would repeat the login at the others, and could lock the account.
+            error.is_lasting |= not self._listed and self._monitor.connector.access.is_rejected
+            raise
         self._listed = {address.node_id: address for address in listing.cluster.brokers}
         self._listed_at = listing.position
         return tuple(sorted(self._listed))

@@ -16,6 +16,7 @@ brokers, called stand-ins, and learns the real brokers from the responses to its
 
 import asyncio
 import contextlib
+import itertools
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -96,7 +97,7 @@ class Discovery:
         timeout_ms: how long to wait for a response.
 
     Attributes:
-        fault: why the last attempt of `run` failed; None if it succeeded.
+        fault: why the last attempt of `run` failed, or why a login is being retried; None after a success of `run`.
         has_timed_out: the last attempt failed, and one of its servers did not respond in time.
         described: set once the sidecar knows brokers to which it can forward clients.
         finished_attempts: the number of attempts that `run` has finished.
@@ -168,11 +169,30 @@ class Discovery:
         """Requests the list of brokers once, reports it to the `BrokerMonitor`, and returns it.
 
         The brokers that are up are normally asked before the bootstrap servers. The broker with the highest metadata
-        offset comes first, to avoid a stale list.
+        offset comes first, to avoid a stale list. If the login is rejected, the servers that have rejected it take
+        turns for the retries that `LoginAttempts.take_retry` grants.
 
         Raises:
             ClusterUnreachable: no server has returned the list.
         """
+        try:
+            return await self._ask_all()
+        except ClusterUnreachable as error:
+            access = self._monitor.connector.access
+            attempts = None if access.login is None else access.current().attempts
+            for server in itertools.cycle([server for server in self._bootstrap if server in self._refusing]):
+                if attempts is None or (delay_s := attempts.take_retry()) is None:
+                    break
+                # The caller's timeout may expire during the retries, and its message must then name the rejection.
+                self.fault = "; ".join(str(error).splitlines())
+                await asyncio.sleep(delay_s)
+                with contextlib.suppress(BrokerUnavailable):
+                    listing = await self._ask_server(server)
+                    self._refusing.clear()
+                    return self._report(listing)
+            raise
+
+    async def _ask_all(self) -> Listing:
         cluster = self._cluster
         live = [
             cluster.members.addresses[n] for n in cluster.live_by_position if n not in cluster.obstacles.refused_logins
@@ -198,20 +218,23 @@ class Discovery:
             if listing is not None and cluster.members.cluster_id not in (cluster_id, listing.cluster.cluster_id):
                 # The sidecar has switched to another cluster meanwhile, and this list would undo the switch.
                 listing.close()
-                return await self.list_brokers()
+                return await self._ask_all()
             if listing is not None:
-                self._bootstrap_comes_first &= listing.server not in self._bootstrap
-                self._inherited = []
-                self.has_timed_out = False
-                described = replace(listing.cluster, position=listing.position)
-                self._monitor.described(described, listing.server, listing.connection)
-                return listing
+                return self._report(listing)
             faults |= {server: failures[server] for server in servers}
         self.has_timed_out = any(error.cause == "timeout" for error in faults.values())
         raise ClusterUnreachable(
             "\n".join(f"{server}: {error}" for server, error in faults.items()),
             is_lasting=all(error.cause in _LASTING_CAUSES for error in faults.values()),
         )
+
+    def _report(self, listing: Listing) -> Listing:
+        self._bootstrap_comes_first &= listing.server not in self._bootstrap
+        self._inherited = []
+        self.has_timed_out = False
+        described = replace(listing.cluster, position=listing.position)
+        self._monitor.described(described, listing.server, listing.connection)
+        return listing
 
     async def follow(self, server: HostPort, address: HostPort, cluster_id: str | None) -> None:
         """Switches the sidecar to the cluster ``cluster_id``. First asks the bootstrap server ``server``, at the IP

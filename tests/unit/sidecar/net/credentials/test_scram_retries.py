@@ -1,0 +1,103 @@
+"""A command retries a rejected SCRAM login, because a late broker may not know a new user yet."""
+
+import asyncio
+import base64
+import hashlib
+import hmac
+import math
+
+import pytest
+
+import tidegate
+from tests.support.fake_login import SCRAM, FakeSasl, FakeSession
+from tests.support.simulated_time import elapsed_s, in_simulated_time
+from tidegate.codec.error_codes import ErrorCode
+
+REJECTED = "login as 'new' failed: Authentication failed"
+
+
+class NewUser:
+    """A SCRAM user whom the brokers know from ``known_s`` on. ``logins`` has the time of each login."""
+
+    def __init__(self):
+        self.known_s, self.logins, self._messages = math.inf, [], {}
+
+    def authenticate(self, session, body):
+        message = bytes(body["auth_bytes"])
+        if message.startswith(b"c="):
+            salted = hashlib.pbkdf2_hmac("sha256", b"secret", b"A", 4096)
+            signed = self._messages[id(session)] + b"," + message.partition(b",p=")[0]
+            signature = hmac.digest(hmac.digest(salted, b"Server Key", "sha256"), signed, "sha256")
+            session.principal = "new"
+            return {"auth_bytes": b"v=" + base64.b64encode(signature)}
+        self.logins.append(round(elapsed_s(), 1))
+        if elapsed_s() < self.known_s:
+            return {"error_code": ErrorCode.SASL_AUTHENTICATION_FAILED, "error_message": "Authentication failed"}
+        first = b"r=" + message.partition(b",r=")[2] + b",s=QQ==,i=4096"
+        self._messages[id(session)] = message.removeprefix(b"n,,") + b"," + first
+        return {"auth_bytes": first}
+
+
+@pytest.fixture
+def user(monkeypatch):
+    async def at_once(function, *arguments):
+        return function(*arguments)
+
+    # Simulated time would not wait for the thread that hashes the password.
+    monkeypatch.setattr(asyncio, "to_thread", at_once)
+    found = NewUser()
+
+    def authenticate(session, body):
+        return found.authenticate(session, body)
+
+    monkeypatch.setattr(FakeSession, "authenticate", authenticate)
+    return found
+
+
+async def wait(network, brokers=1, mechanism=SCRAM, stopped=(), **options):
+    cluster = await network.cluster(brokers, sasl=FakeSasl(scram_users=("new",)))
+    for node_id in stopped:
+        await cluster.brokers[node_id].stop()
+    login = {"sasl.mechanism": mechanism, "sasl.username": "new", "sasl.password": "secret"}
+    servers = [str(broker.address) for broker in cluster.brokers.values()]
+    security = {"security.protocol": "SASL_PLAINTEXT", **login}
+    return await tidegate.wait_async(servers, security=security, effective=False, **options)
+
+
+@pytest.mark.parametrize(("known_s", "logins"), [(0.2, [0, 0.5]), (4.9, [0, 0.5, 1.5, 3, 5])])
+@in_simulated_time
+async def test_wait_succeeds_once_the_broker_knows_the_user(network, user, known_s, logins):
+    user.known_s = known_s
+    assert (await wait(network)).brokers == (1,)
+    assert user.logins[: len(logins)] == logins
+
+
+@pytest.mark.parametrize(("brokers", "stopped"), [(1, ()), (3, ()), (3, (2,))])
+@in_simulated_time
+async def test_a_wrong_password_costs_four_more_logins_in_all(network, user, brokers, stopped):
+    with pytest.raises(ConnectionError, match=REJECTED):
+        await wait(network, brokers, stopped=stopped)
+    assert user.logins == [0] * (brokers - len(stopped)) + [0.5, 1.5, 3, 5]
+
+
+@pytest.mark.parametrize("stopped", [(), (2,)])
+@in_simulated_time
+async def test_other_mechanisms_are_not_repeated(network, user, stopped):
+    with pytest.raises(ConnectionError, match=REJECTED):
+        await wait(network, 2, "PLAIN", stopped)
+    assert (user.logins, elapsed_s() < 0.1) == ([0] * (2 - len(stopped)), True)
+
+
+@pytest.mark.usefixtures("user")
+@in_simulated_time
+async def test_a_mechanism_that_is_not_offered_fails_at_once(network):
+    with pytest.raises(ConnectionError, match="does not offer SASL SCRAM-SHA-512"):
+        await wait(network, mechanism="SCRAM-SHA-512")
+    assert elapsed_s() < 0.1
+
+
+@pytest.mark.usefixtures("user")
+@in_simulated_time
+async def test_a_timeout_during_the_retries_names_the_rejection(network):
+    with pytest.raises(ConnectionError, match=REJECTED):
+        await wait(network, timeout_s=2)
