@@ -1,4 +1,4 @@
-"""Checks the arguments that `Factory` and `wait` have in common. This module imports only the standard library."""
+"""Checks the arguments that `Factory`, `wait` and `sidecar_for` share. It imports only the standard library."""
 
 from collections.abc import Iterable, Mapping
 
@@ -10,6 +10,14 @@ def check_security(security: object) -> None:
     """
     if security and not isinstance(security, Mapping):
         raise TypeError(f"security must be a dict, not {type(security).__name__}; pass a file as command_config")
+
+
+def check_broker_count(brokers: object) -> None:
+    """Raises `TypeError` or `ValueError` if the argument `brokers` is not a positive number."""
+    if not isinstance(brokers, int):
+        raise TypeError("brokers must be a number; their addresses belong in bootstrap")
+    if brokers < 1:
+        raise ValueError("brokers must be at least 1")
 
 
 def address_mappings(address_map: Iterable[str]) -> list[str]:

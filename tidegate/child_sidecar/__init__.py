@@ -31,6 +31,11 @@ log = logging.getLogger("tidegate.child_sidecar")
 
 START_TIMEOUT_S: Final = 30.0
 """How long the first sidecar process may take to reach the cluster and become ready."""
+CLUSTER_START_TIMEOUT_S: Final = 60.0
+"""How long `run -- COMMAND` and the fixture `sidecar_for` wait for a starting cluster by default.
+
+Kafka's own tools wait as long.
+"""
 SHORT_WAIT_S: Final = 3.0
 """The timeout of optional waits, which are for the sidecar to become ready or to check a new secret."""
 LOG_INTERVAL_S: Final = 60.0
@@ -42,7 +47,7 @@ END_TIMEOUT_S: Final = 600.0
 
 The process has timeouts for its own waits, so this limit matters only if the process hangs.
 """
-_FIRST_REPORT_TIMEOUT_S: Final = 120.0
+_FIRST_REPORT_MARGIN_S: Final = 90.0
 _READY_INTERVAL_S: Final = 0.01
 _MAILBOX_INTERVAL_S: Final = 1.0
 
@@ -66,6 +71,9 @@ class ChildSidecar:
         consistency: the section `consistency` of the sidecar's configuration.
         checks_head: the sidecar also finds out whether the brokers allow it to send DescribeQuorum, which returns the
             head of the metadata log. Without `on_report`, the constructor waits for the result.
+        checks_login: the sidecar finds `why_no_login`.
+        brokers: wait until this many brokers are live, as `tidegate.wait` does. It has no effect with `on_report`.
+        timeout_s: how long the constructor waits for the brokers. None means `START_TIMEOUT_S`.
         takes_secrets: allows `offer` to replace the secret in `security`.
         lender: is given if `security` comes from a client's options. Advice in messages then uses the client's names
             for the options, which are in the entry `option_names`.
@@ -81,10 +89,13 @@ class ChildSidecar:
         user: the user name with which the sidecar logs in, or None if its login has no user name.
         why_no_head: why the brokers reject the sidecar's DescribeQuorum requests. It is None if they do not, and also
             without `checks_head` or with `on_report`.
+        why_no_login: why the sidecar has never logged in to brokers that require a login. It is set by `close`, and
+            only if clients have used the sidecar.
 
     Raises:
         ValueError: an argument is invalid. The message says which.
         ConnectionError: no broker responds correctly. After a timeout, the error is a `NotReady`.
+        TimeoutError: fewer than `brokers` are live at the timeout, or one of them has not caught up.
     """
 
     def __init__(
@@ -97,6 +108,9 @@ class ChildSidecar:
         identity: str = "client",
         address_map: Sequence[str] = (),
         checks_head: bool = False,
+        checks_login: bool = False,
+        brokers: int | None = None,
+        timeout_s: float | None = None,
         takes_secrets: bool = False,
         lender: Mapping[str, Any] | None = None,
         on_report: "Callable[[ChildSidecar, Mapping[str, Any]], None] | None" = None,
@@ -114,14 +128,17 @@ class ChildSidecar:
         self._python_path = os.pathsep.join(map(os.path.abspath, [os.path.dirname(os.__file__), *sys.path]))
         self._channel = SecretChannel() if takes_secrets else None
         self._mailbox = Mailbox() if is_uwsgi_master() else None
+        self._timeout_s = timeout_s or START_TIMEOUT_S
         self._settings: dict[str, Any] = {
             "parent": os.getpid(),
             "cluster": cluster,
             "lender": lender,
             "sections": sections,
-            "timeout_s": START_TIMEOUT_S if on_report is None else None,
+            "timeout_s": self._timeout_s if on_report is None else None,
+            "brokers": brokers,
             "first_port": None,
             "checks_head": checks_head,
+            "checks_login": checks_login,
             "pauses_logins": on_report is not None,
             "secret_channel": None if self._channel is None else self._channel.childs_end,
             "mailbox": None if self._mailbox is None else self._mailbox.ends,
@@ -147,6 +164,7 @@ class ChildSidecar:
         self.fingerprints: dict[str, list[str]] = report["fingerprints"]
         self.user: str | None = report.get("user")
         self.why_no_head: str | None = report["why_no_head"]
+        self.why_no_login: str | None = None
         # A restarted process gets the same ports and no timeout. Clients are waiting for it, so it must serve them as
         # well as it can, even if it does not become ready.
         self._settings |= {"first_port": int(self.bootstrap.rpartition(":")[2]), "timeout_s": None}
@@ -267,6 +285,8 @@ class ChildSidecar:
         self._spawn()
         try:
             report = self._first_report()
+            if "lacks_brokers" in report:
+                raise TimeoutError(report["error"])
             if "error" in report:
                 kind = NotReady if report.get("has_timed_out") else ConnectionError
                 raise (ValueError if report["is_invalid"] else kind)(report["error"])
@@ -362,6 +382,8 @@ class ChildSidecar:
     def _record_report(self, report: Mapping[str, Any]) -> None:
         if "secrets" in report:
             self._settings["secrets"] = report["secrets"]
+        if "why_no_login" in report:
+            self.why_no_login = report["why_no_login"]
         if "is_ready" in report:
             self._is_ready = True
             self._has_been_ready[0] = 1
@@ -421,7 +443,7 @@ class ChildSidecar:
         The message has either the addresses of the sidecar, or the reason why the sidecar has not started.
         """
         # The process has its own timeout for the start. This timeout matters only if the process hangs.
-        report = self._reports.next(_FIRST_REPORT_TIMEOUT_S)
+        report = self._reports.next(self._timeout_s + _FIRST_REPORT_MARGIN_S)
         return report or {"error": "the sidecar did not start: see standard error", "is_invalid": False}
 
 

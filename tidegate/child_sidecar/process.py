@@ -12,12 +12,10 @@ one line of JSON, which is identified by one of these fields:
     why_no_head      Only after `is_ready`, and with `checks_head`. Says why the brokers reject DescribeQuorum.
     secrets          Only with `secret_channel`. Has the client's secret that the sidecar uses, and the spare secrets.
                      The parent passes them to the next process after a restart.
+    why_no_login     Only with `checks_login`, and only as the last report. Says that clients have used the sidecar, and
+                     why it has never logged in to the brokers.
 
 With the setting `mailbox`, all reports after the first go to the mailbox instead of standard output.
-
-A program that runs version 0.10.0 may start this version, if the installation was upgraded while the program ran. That
-program passes only `parent`, `cluster`, `sections`, `timeout_s`, `first_port` and `checks_head`, and closes the pipe
-after one report.
 """
 
 import asyncio
@@ -36,7 +34,15 @@ import uvloop
 from tidegate.child_sidecar import NotReady
 from tidegate.child_sidecar.mailbox import MailboxWriter
 from tidegate.child_sidecar.secret_channel import receive_offer
-from tidegate.child_sidecar.starting import Addresses, serve_until, start, until_logged_in, why_no_head
+from tidegate.child_sidecar.starting import (
+    Addresses,
+    has_logged_in,
+    serve_until,
+    start,
+    until_logged_in,
+    why_no_head,
+    why_no_login,
+)
 from tidegate.client_libraries.client_options.fingerprints import fingerprints_of
 from tidegate.config.cluster_arguments import load_cluster, of_first_client
 from tidegate.config.faults import ConfigError, Fault, dotted
@@ -47,6 +53,7 @@ from tidegate.sidecar import logs
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.credentials.access import with_secret
 from tidegate.sidecar.net.credentials.login_attempts import PAUSE_S, LoginAttempts
+from tidegate.sidecar.survey import NotCaughtUp
 
 CHECK_INTERVAL_S: Final = 0.25
 """How often the sidecar checks whether its parent process has exited."""
@@ -106,7 +113,11 @@ async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
     ended = asyncio.create_task(_until_ended(settings["parent"]))
     configure = partial(_config, sections)
     attempts = LoginAttempts(PAUSE_S if settings.get("pauses_logins") else 0.0)
-    starting = asyncio.create_task(start(configure, settings["timeout_s"], settings["first_port"], attempts))
+    starting = asyncio.create_task(
+        start(
+            configure, settings["timeout_s"], settings["first_port"], attempts, awaited_brokers=settings.get("brokers")
+        )
+    )
     await asyncio.wait((starting, ended), return_when=asyncio.FIRST_COMPLETED)
     if not starting.done():
         return
@@ -115,7 +126,12 @@ async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
     except (StartError, ConnectionError) as error:
         _report(error=str(error), is_invalid=False, has_timed_out=isinstance(error, NotReady))
         return
+    except NotCaughtUp as error:
+        _report(error=str(error), is_invalid=False, lacks_brokers=True)
+        return
     is_ready = settings["timeout_s"] is not None
+    # The reason is taken now, because the cluster may have stopped by the end.
+    no_login = why_no_login(app) if settings.get("checks_login") else None
     _report(
         bootstrap=str(app.config.listeners[0].bind),
         admin=str(app.config.admin.bind),
@@ -136,6 +152,8 @@ async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
         await serve_until(ended, app, running, DRAIN_MS)
         for task in tasks:
             task.cancel()
+    if no_login and not has_logged_in(app) and app.driver.counters.opened["client"]:
+        report(why_no_login=no_login)
     if mailbox is not None:
         mailbox.close()
 

@@ -10,6 +10,7 @@ import os
 import selectors
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import IO, Any, Final, final
 
@@ -36,6 +37,14 @@ class Reports:
         """Waits for the next report, and returns it. Returns None if the process exits, or if it writes nothing for
         `timeout_s` seconds.
         """
+        while (line := self._next_line(timeout_s)) is not None:
+            # Skip lines that are not reports, because a library in the sidecar process may print too.
+            with suppress(ValueError):
+                if isinstance(report := json.loads(line), dict):
+                    return report
+        return None
+
+    def _next_line(self, timeout_s: float | None) -> bytes | None:
         while b"\n" not in self._unread:
             if not self._wait_for_input(timeout_s):
                 return None
@@ -47,12 +56,7 @@ class Reports:
                 return None
             self._unread += piece
         line, _, self._unread = self._unread.partition(b"\n")
-        try:
-            report = json.loads(line)
-        except ValueError:
-            report = None
-        # Skip lines that are not reports, because a library in the sidecar process may print too.
-        return report if isinstance(report, dict) else self.next(timeout_s)
+        return line
 
     def sleep_until_input(self, release_lock: Callable[[], None]) -> bool:
         """Releases a lock of the caller, by calling `release_lock`. Then blocks until the sidecar process writes to its

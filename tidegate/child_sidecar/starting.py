@@ -16,6 +16,7 @@ from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
 from tidegate.sidecar.net.clients.sockets import Sockets
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
+from tidegate.sidecar.survey import surveying_cluster, wait_caught_up
 
 NODE_PORTS: Final = 99
 """The minimum number of ports that are reserved for brokers. It equals the default of a listener."""
@@ -48,6 +49,7 @@ async def start(
     *,
     require_guarantee: str | None = None,
     brokers: int = 0,
+    awaited_brokers: int | None = None,
 ) -> tuple[App, asyncio.Task[None]]:
     """Starts a sidecar, and waits until it is ready. Returns the sidecar and the task that runs it.
 
@@ -59,16 +61,26 @@ async def start(
         require_guarantee: the sidecar must also reach this guarantee within `timeout_s`, unless that is None.
         brokers: the number of brokers in the cluster, if it is known. The sidecar gets ports for twice as many brokers,
             in case more brokers join.
+        awaited_brokers: first wait until this many brokers are live and know of each other, as `tidegate wait` does.
+            This wait counts toward `timeout_s`, and is left out if that is None.
 
     Raises:
         ConfigError: the configuration or one of its files is invalid.
         StartError: a port cannot be bound.
         ConnectionError: the brokers reject the sidecar's login. After a timeout, the error is a `NotReady`.
+        NotCaughtUp: at the timeout, fewer than `awaited_brokers` are live, or one of them has not caught up.
         GuaranteeTooLow: at the timeout, the sidecar is ready, but offers less than the required guarantee.
     """
+    brokers = max(brokers, awaited_brokers or 0)
     free = _addresses(first_port, brokers)
     config = configure(free)  # Call this only once, because the configuration file may be a pipe.
     extra_s = config.cluster.security.sasl.extra_token_wait_s
+    if awaited_brokers is not None and timeout_s is not None:
+        async with surveying_cluster(config.cluster) as client:
+            caught_up = await wait_caught_up(
+                client, brokers=awaited_brokers, topics=(), effective=False, timeout_s=timeout_s + extra_s
+            )
+        timeout_s -= caught_up.waited_ms / 1000
     for _ in range(TRIES):
         sockets = Sockets()
         # Without a timeout, clients already have the sidecar's address when it learns of the brokers. If a broker's
@@ -123,6 +135,17 @@ async def why_no_head(app: App, running: asyncio.Task[None]) -> str | None:
     # has logged in since the first refusal.
     was_refused = cluster.support is ClusterSupport.POSITIONS and bool(refusals)
     return no_head(refusals.values()) if was_refused or cluster.lacks_head else None
+
+
+def has_logged_in(app: App) -> bool:
+    """Returns whether a broker has ever accepted the sidecar's login, or has served the sidecar without a login."""
+    # Brokers describe their cluster only after the login, and this attribute is None until they have done so.
+    return app.driver.core.cluster.members.lists_fenced is not None
+
+
+def why_no_login(app: App) -> str | None:
+    """Returns why a sidecar that has just become ready cannot log in, and the remedy. Returns None if it can."""
+    return None if has_logged_in(app) else next(iter(app.driver.core.cluster.obstacles.refused_logins.values()), None)
 
 
 async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Task[None], drain_ms: int) -> None:

@@ -9,6 +9,7 @@ import click
 
 from tidegate.cli.cluster_options import BOOTSTRAP_NAMES, command_config_option, map_address_option
 from tidegate.cli.config_file import load_for_server
+from tidegate.cli.duration import Duration
 from tidegate.cli.guarantee_option import require_guarantee_option
 from tidegate.cli.paths import PATH
 from tidegate.cli.sidecar_options import identity_option, level_option, write_barrier_option
@@ -49,6 +50,18 @@ from tidegate.runtime.stderr_queue import queued_stderr
 @level_option
 @write_barrier_option
 @identity_option
+@click.option(
+    "--brokers",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Start COMMAND only when at least N brokers are live.",
+)
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=Duration(),
+    help="How long to wait for the cluster before COMMAND starts, such as 30s or 2m.  [default: 60s]",
+)
 @require_guarantee_option
 @map_address_option
 @command_config_option
@@ -64,6 +77,8 @@ def run(
     level: str | None,
     write_barrier: str | None,
     identity: str | None,
+    brokers: int | None,
+    timeout_s: float | None,
     require_guarantee: str | None,
     address_map: tuple[str, ...],
     command_config: str | None,
@@ -82,9 +97,9 @@ def run(
 
     If you give a COMMAND, the sidecar listens on free ports, and runs only while the command runs. The
     command gets the sidecar's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap} in its
-    arguments. `run` exits with the command's exit code, after every live broker has applied the
-    command's changes. With --require-guarantee, the command starts only if the sidecar can give that
-    guarantee within 30 s.
+    arguments. The command starts when the cluster responds, and when --brokers and --require-guarantee
+    are met. `run` exits with the command's exit code, after every live broker has applied the
+    command's changes.
 
     \b
     Example:
@@ -112,6 +127,10 @@ def run(
             "--require-guarantee needs a COMMAND. To check a sidecar that keeps running, "
             f"send GET /readyz?require_guarantee={require_guarantee} to its admin address"
         )
+    if not command and (brokers is not None or timeout_s is not None):
+        raise click.UsageError(
+            "--brokers and --timeout need a COMMAND. A sidecar that keeps running waits for its cluster without a limit"
+        )
     from_options = partial(
         from_arguments,
         bootstrap=bootstrap,
@@ -124,7 +143,8 @@ def run(
     )
 
     if command:
-        from tidegate.child_sidecar.starting import Addresses, with_addresses
+        from tidegate.child_sidecar import CLUSTER_START_TIMEOUT_S
+        from tidegate.child_sidecar.starting import Addresses, start, with_addresses
         from tidegate.cli.run_command import run_command
 
         def configure(free: Addresses) -> SidecarConfig:
@@ -136,7 +156,9 @@ def run(
                 admin=admin or str(free.admin),
             )
 
-        ctx.exit(run_command(command, configure, require_guarantee))
+        timeout_s = timeout_s or CLUSTER_START_TIMEOUT_S
+        starting = partial(start, configure, timeout_s, require_guarantee=require_guarantee, awaited_brokers=brokers)
+        ctx.exit(run_command(command, starting))
 
     # After an upgrade, clients are already waiting at the ports. Writing the configuration's warnings must not block.
     with queued_stderr():

@@ -13,16 +13,16 @@ import shutil
 import signal
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, final
+from typing import Any, Final, TypeAlias, final
 
 import click
 import uvloop
 
 from tidegate import child_sidecar
-from tidegate.child_sidecar.starting import Configure, serve_until, start
+from tidegate.child_sidecar.starting import serve_until
 from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, DONE, NO, UNREACHABLE, USAGE
 from tidegate.cli.run_signals import exit_like_child, release_input_and_output, run_child
 from tidegate.config.rules import is_tls
@@ -30,8 +30,9 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.runtime.required_guarantee import GuaranteeTooLow
 from tidegate.runtime.stderr_queue import drain_stderr, queued_stderr
 from tidegate.sidecar import descriptors, logs, memory
-from tidegate.sidecar.app import StartError
+from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.process import print_line, with_cluster_line
+from tidegate.sidecar.survey import NotCaughtUp
 
 log = logging.getLogger("tidegate.run")
 
@@ -44,8 +45,11 @@ _HAS_RUN: Final = b"."
 If the socket closes without this byte, the command could not be started, or the main process was killed.
 """
 
+Start: TypeAlias = Callable[[], Coroutine[Any, Any, tuple[App, asyncio.Task[None]]]]
+"""The function `child_sidecar.starting.start` with all its arguments."""
 
-def run_command(command: Sequence[str], configure: Configure, require_guarantee: str | None = None) -> int:
+
+def run_command(command: Sequence[str], start: Start) -> int:
     """Starts a sidecar, runs the command, stops the sidecar, and returns the command's exit code.
 
     The function forks, so it also returns in the sidecar's process. There it returns the sidecar's exit code.
@@ -58,7 +62,7 @@ def run_command(command: Sequence[str], configure: Configure, require_guarantee:
     if (pid := os.fork()) == 0:
         ours.close()
         with theirs:
-            return _run_sidecar(configure, require_guarantee, theirs)
+            return _run_sidecar(start, theirs)
     theirs.close()
     with ours, ours.makefile() as reports:
         bootstrap = reports.readline().strip()
@@ -129,7 +133,7 @@ class _SidecarProcess:
         self.record_child_exit(self._pid, os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1]))
 
 
-def _run_sidecar(configure: Configure, require_guarantee: str | None, parent: socket.socket) -> int:
+def _run_sidecar(start: Start, parent: socket.socket) -> int:
     # A command that is stopping can still need Kafka, so the sidecar must not react to the command's signals.
     os.setsid()
     for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2):
@@ -139,19 +143,19 @@ def _run_sidecar(configure: Configure, require_guarantee: str | None, parent: so
     try:
         with queued_stderr():
             logs.configure("warning", "text", sys.stderr)
-            uvloop.run(_serve(configure, require_guarantee, parent))
-    except (StartError, GuaranteeTooLow, ConnectionError) as error:
+            uvloop.run(_serve(start, parent))
+    except (StartError, GuaranteeTooLow, NotCaughtUp, ConnectionError) as error:
         _print_error(f"the command was not started: {error}")
-        if isinstance(error, GuaranteeTooLow):
+        if isinstance(error, GuaranteeTooLow | NotCaughtUp):
             return NO
         return USAGE if isinstance(error, StartError) else UNREACHABLE
     return DONE
 
 
-async def _serve(configure: Configure, require_guarantee: str | None, parent: socket.socket) -> None:
+async def _serve(start: Start, parent: socket.socket) -> None:
     parent.setblocking(False)
     ended = asyncio.create_task(_wait_for_command(parent))
-    starting = asyncio.create_task(start(configure, child_sidecar.START_TIMEOUT_S, require_guarantee=require_guarantee))
+    starting = asyncio.create_task(start())
     await asyncio.wait((starting, ended), return_when=asyncio.FIRST_COMPLETED)
     if not starting.done():
         return

@@ -24,6 +24,15 @@ def test_greenlets_run_during_the_wait(monkeypatch):
     assert report == {"is_ready": True}
 
 
+def test_any_number_of_foreign_lines_is_skipped():
+    reading, writing = os.pipe()
+    os.write(writing, b"noise\n7\n" * 1500 + b'{"is_ready": true}\n')
+    os.close(writing)
+    with open(reading, "rb") as stdout:
+        reports = Reports(stdout)
+        assert (reports.next(), reports.next()) == ({"is_ready": True}, None)
+
+
 @pytest.mark.parametrize("is_closed", [False, True])
 def test_sleeper_notices_a_closed_pipe(is_closed):
     reading, writing = os.pipe()
