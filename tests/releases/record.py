@@ -1,4 +1,4 @@
-"""Lets a release write its fixtures: `python -m tests.releases.record NAME CHECKOUT`. They never change afterwards."""
+"""Lets a release write its fixtures: `python -m tests.releases.record NAME CHECKOUT`. Its stored data never changes."""
 
 import json
 import shutil

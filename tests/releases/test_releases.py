@@ -1,6 +1,7 @@
-"""This version accepts what each release wrote, and offers what it offered (docs/reference/upgrading.md).
+"""This version opens what each release stored, and offers what the last release offered (docs/reference/upgrading.md).
 
-A failure here is mended in the product, never in a release's folder.
+Each release's folder has its stored data. Only the last release's folder also has `interface.txt` and configurations.
+A failure with stored data is mended in the product, never in a release's folder.
 """
 
 import json
@@ -15,28 +16,25 @@ from tests.releases.version import HERE, Version, client_of, contents, get, resu
 from tests.support.kafka.ports import free_ports
 from tidegate import ConsistencyContext, wait
 from tidegate.cli.run import run
-from tidegate.config import retired
 from tidegate.config.faults import ConfigError
-from tidegate.config.keys import keys_of
 from tidegate.config.load import parse_backend, parse_sidecar
-from tidegate.config.sidecar import SidecarConfig
 
 ROOT = HERE.parents[1]
-RELEASES = sorted(file.parent.name for file in HERE.glob("*/interface.txt"))
+RELEASES = sorted(file.parent.name for file in HERE.glob("*/contents.json"))
+BEFORE_TOKENS = "947d2e3"
 PARSERS = {"sidecar": parse_sidecar, "backend": parse_backend}
-each_release = pytest.mark.parametrize("release", RELEASES)
 
 
-def released(release):
-    return set((HERE / release / "interface.txt").read_text().splitlines())
+def released():
+    files = list(HERE.glob("*/interface.txt"))
+    assert len(files) == 1, "keep interface.txt and *.yaml only for the last release"
+    return set(files[0].read_text().splitlines())
 
 
 def broken(before, now):
     """Returns what is no longer offered, and what has become required of those who used it."""
-    # Keys are tried one by one, and `/config` shows those that are in force.
-    retired_keys = [key for key in retired.SIDECAR if tuple(key.split(".")) not in keys_of(SidecarConfig)]
-    exempt = ("key ", *(f"field sidecar /config .{key}" for key in retired_keys))
-    lost = {fact for fact in before - now if " requires " not in fact and not fact.startswith(exempt)}
+    # Keys are tried one by one, in `refused`.
+    lost = {fact for fact in before - now if " requires " not in fact and not fact.startswith("key ")}
     demanded = {fact for fact in now - before if " requires " in fact and fact.partition(" requires ")[0] in before}
     return sorted(lost | demanded)
 
@@ -58,15 +56,12 @@ def refused(fact):
 
 @pytest.mark.ci
 def test_commands_routes_fields_metrics_and_signatures_remain(tmp_path):
-    now = Version(ROOT, tmp_path).interface()
-    assert len(RELEASES) >= 2
-    faults = [f"{release}: {fact}" for release in RELEASES for fact in broken(released(release), now)]
+    faults = broken(released(), Version(ROOT, tmp_path).interface())
     assert not faults, "\n".join(faults)
 
 
-@each_release
-def test_each_key_takes_the_values_that_it_took(release):
-    keys = sorted(fact for fact in released(release) if fact.startswith("key "))
+def test_each_key_takes_the_values_that_it_took():
+    keys = sorted(fact for fact in released() if fact.startswith("key "))
     assert keys
     faults = [fault for fact in keys for fault in refused(fact)]
     assert not faults, "\n".join(faults)
@@ -82,7 +77,12 @@ def test_configurations_load(file):
         assert parse_sidecar(text, file, environment).consistency.level == "session"
 
 
-@each_release
+def test_the_stored_data_of_every_release_is_tested():
+    assert len(RELEASES) == 15
+    assert sorted(folder.parent.name for folder in HERE.glob("*/data")) == RELEASES
+
+
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.ci
 def test_data_directory_state_file_and_token_open_whole(release, tmp_path):
     folder = shutil.copytree(HERE / release, tmp_path / release)
@@ -99,7 +99,7 @@ def test_data_directory_state_file_and_token_open_whole(release, tmp_path):
         assert [broker["port"] for broker in json.loads(get(sidecar, "/brokers"))] == [ports[1]]
         client = client_of(sidecar)
         results(client.create_topics([NewTopic("after-the-upgrade", 1)]))
-        if "route sidecar /token" in released(release):
+        if release != BEFORE_TOKENS:
             token = json.loads((folder / "token.json").read_text())
             context = ConsistencyContext(token["cluster_id"], token["offset"])
             assert ConsistencyContext.parse(token["token"]) == context
@@ -119,7 +119,7 @@ def test_an_argument_that_has_become_required_is_noticed(monkeypatch):
     assert broken(before, set(declared.facts())) == ["python tidegate:wait requires topics"]
 
 
-def test_a_removed_key_is_noticed(monkeypatch):
-    monkeypatch.delitem(retired.SIDECAR, "consistency.depth")
-    with pytest.raises(AssertionError, match=r"consistency\.depth"):
-        test_each_key_takes_the_values_that_it_took("947d2e3")
+def test_a_removed_key_or_value_is_noticed():
+    assert refused('key sidecar.consistency.level "session"') == []
+    assert refused('key sidecar.consistency.removed "session"')
+    assert refused('key sidecar.consistency.level "removed"')

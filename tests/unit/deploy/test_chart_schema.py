@@ -106,7 +106,7 @@ def test_schema_refuses_misspelt_keys_and_words_and_numbers_out_of_range():
     sorted(str(file.relative_to(ROOT)) for file in ROOT.glob("tests/releases/*/*-sidecar.yaml")),
 )
 @pytest.mark.ci
-def test_helm_passes_on_the_configurations_of_each_release(file, tmp_path):
+def test_helm_passes_on_the_configurations_of_the_last_release(file, tmp_path):
     text = re.sub(r"\$\{\w+\}", "kafka:9092", (ROOT / file).read_text())
     (tmp_path / "values.yaml").write_text(yaml.safe_dump({"config": yaml.safe_load(text), "global": {"a": 1}}))
     found = manifests(helm("template", "a", "chart", "-f", str(tmp_path / "values.yaml")))
