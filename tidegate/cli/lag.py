@@ -19,7 +19,7 @@ from rich.text import Text
 from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
 from tidegate.cli.exit_codes import DONE, UNREACHABLE
 from tidegate.cli.interrupts import until_ctrl_c
-from tidegate.cli.pages import create_console, echo_prose, refreshing
+from tidegate.cli.pages import create_console, refreshing
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.sidecar import Cluster, Consistency
 from tidegate.config.values import HostPort
@@ -93,7 +93,7 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
         else:
             create_console().print(_page(survey))
             if survey.answered:
-                echo_prose("\n".join(["", *await verdict_of(client, survey, DEFAULT_WAIT_MS)]))
+                click.echo("\n".join(["", *await verdict_of(client, survey, DEFAULT_WAIT_MS)]))
     if not survey.answered:
         click.echo("tidegate lag: no broker responds at its advertised address", err=True)
         return UNREACHABLE

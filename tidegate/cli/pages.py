@@ -1,4 +1,4 @@
-"""Prints the tables and paragraphs of the commands.
+"""Prints the tables of the commands.
 
 On a terminal, a table fits the terminal's width, and each update replaces the previous table. In a pipe, lines are not
 wrapped.
@@ -6,14 +6,10 @@ wrapped.
 
 from __future__ import annotations
 
-import shutil
-import sys
-import textwrap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-import click
 from rich.console import Console, RenderableType
 from rich.live import Live
 
@@ -27,16 +23,6 @@ def create_console() -> Console:
     """Returns a rich `Console` that writes to standard output."""
     console = PrintableConsole()
     return console if console.is_terminal else PrintableConsole(width=PIPE_WIDTH)
-
-
-def echo_prose(text: str, *, to_stderr: bool = False) -> None:
-    """Prints text. On a terminal, it breaks long lines at spaces, so that the terminal does not break them in the
-    middle of a word.
-    """
-    if (sys.stderr if to_stderr else sys.stdout).isatty():
-        wrapper = textwrap.TextWrapper(shutil.get_terminal_size().columns, break_on_hyphens=False)
-        text = "\n".join(map(wrapper.fill, text.splitlines()))
-    click.echo(text, err=to_stderr)
 
 
 @contextmanager

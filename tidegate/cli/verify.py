@@ -12,7 +12,7 @@ import click
 
 from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
 from tidegate.cli.exit_codes import DONE, NO, UNREACHABLE, USAGE
-from tidegate.cli.pages import create_console, echo_prose
+from tidegate.cli.pages import create_console
 from tidegate.cli.sidecar_options import identity_option, level_option, write_barrier_option
 from tidegate.config.load import from_arguments
 from tidegate.runtime.stderr_queue import queued_stderr
@@ -112,7 +112,7 @@ def verify(
     findings = runner.find_cluster(config.cluster)
     if findings.error is None:
         stem = f"{prefix}{secrets.token_hex(_RANDOM_BYTES)}-"
-        echo_prose(report.plan(config.cluster, findings, stem, seconds), to_stderr=True)
+        click.echo(report.plan(config.cluster, findings, stem, seconds), err=True)
         if not yes and not _ask_for_confirmation():
             ctx.exit(USAGE)
         command = report.deletion_command(config.cluster, command_config, stem)
@@ -175,7 +175,7 @@ def _print(findings: Findings, *, as_json: bool) -> None:
         for part in report.results(findings):
             click.echo()
             if isinstance(part, str):
-                echo_prose(part)
+                click.echo(part)
             else:
                 console.print(part)
     for line in (findings.error or "").splitlines():

@@ -4,11 +4,10 @@ h11 parses the requests. `sidecar.net.admin.server` and `backend.net.admin` deci
 """
 
 import asyncio
+import gzip
 import logging
 import os
-import re
 import socket
-import zlib
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from email.utils import formatdate
@@ -37,8 +36,6 @@ GZIP_LEVEL: Final = 3
 
 The default level would take three times as long, and would save only another tenth of the size.
 """
-_GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
-_ZERO_WEIGHT: Final = re.compile(rb"q=0(\.0*)?")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,24 +67,12 @@ class Response:
 
 
 def compressed(response: Response, request: Request) -> Response:
-    """Returns a copy of the response. Its body is compressed if the request's Accept-Encoding allows gzip."""
+    """Returns a copy of the response. Its body is compressed if the request's Accept-Encoding names gzip."""
     headers = {**response.headers, "Vary": "Accept-Encoding"}
-    if not _accepts_gzip(request.headers.get(b"accept-encoding", b"")):
+    if b"gzip" not in request.headers.get(b"accept-encoding", b""):
         return replace(response, headers=headers)
-    body = zlib.compress(response.body, GZIP_LEVEL, _GZIP_WBITS)
+    body = gzip.compress(response.body, GZIP_LEVEL)
     return replace(response, body=body, headers={**headers, "Content-Encoding": "gzip"})
-
-
-def _accepts_gzip(accept_encoding: bytes) -> bool:
-    """Returns whether the value of an Accept-Encoding header allows gzip.
-
-    A weight of 0 means that the client refuses the encoding (RFC 9110, 12.4.2).
-    """
-    for entry in accept_encoding.lower().split(b","):
-        coding, _, weight = entry.partition(b";")
-        if coding.strip() == b"gzip":
-            return not _ZERO_WEIGHT.fullmatch(weight.strip())
-    return False
 
 
 class HttpServer:
@@ -118,8 +103,8 @@ class HttpServer:
             await self._listen(host, port)
 
     async def _add_missing_families(self, port: int, inherited: Sequence[socket.socket]) -> None:
-        # Each family has its own socket. Up to version 0.7.0 the socket was for IPv6 only, which cannot be changed
-        # once it is bound, and an upgrade must not close it.
+        # Each family has its own socket. An inherited socket may serve only one family, which cannot be changed once
+        # it is bound.
         serves_ipv6 = any(each.family == socket.AF_INET6 for each in inherited)
         if not serves_ipv6 and has_ipv6():
             await self._listen("::", port)
