@@ -42,8 +42,7 @@ What a late copy can still do:
     a quorum's request      nothing in a later epoch. Within its epoch, the quorum tolerates delays and duplicates
                             (tests/simulation/quorum/README.md)
 
-Nodes of 0.9.0 and older neither send nor read the field. They work with newer nodes, but late copies are refused only
-if both the broker and the controller are newer. A write that a tool sends straight to a controller has no field either.
+A write that a tool sends straight to a controller lacks the field, so a late copy of that write is not refused.
 
 This module does no I/O.
 """
@@ -167,7 +166,7 @@ class LateCopies:
 
         Args:
             broker_id: The sender.
-            attempt: None for Kafka's tools, brokers of this process, and brokers of 0.9.0 or older.
+            attempt: None for Kafka's tools, and for brokers of this process.
             highest_offset: The end of the log. An offset beyond the end is from another log, and recording that offset
                 would lock out the broker's next process.
         """

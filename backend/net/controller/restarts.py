@@ -15,10 +15,7 @@ from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import RegisterBrokerRecord
 
 SHUTDOWN_GRACE_MS: Final = 500
-"""Brokers that request a shutdown within this time count as stopped together.
-
-Brokers of older releases wait at most 2 s for the response.
-"""
+"""Brokers that request a shutdown within this time count as stopped together."""
 
 
 @final

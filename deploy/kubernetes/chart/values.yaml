@@ -11,7 +11,7 @@ config:
   limits:
     drain_timeout_ms: 10000
   # Kubernetes' probes and Prometheus connect from outside the pod, so do not bind the admin port to loopback. Without
-  # `bind`, port 9464 is open for IPv4 and IPv6. Images up to 0.7.0 open it only for IPv4.
+  # `bind`, port 9464 is open for IPv4 and IPv6.
   admin: {}
 # Secrets to mount in the sidecar's container, such as `- name: kafka-client`. Each key becomes a file in /etc/tidegate.
 # Add `items` to mount only some keys, or to rename them. ../strimzi.yaml has an example.

@@ -120,9 +120,8 @@ def follower_requests(found: Iterable[Partition]) -> dict[NodeId, dict[str, Any]
     has created its logs.
 
     The requests use the debugging replica id, for which Kafka does not test leadership. So they cannot replace the
-    requests to the leaders. Redpanda and the backend up to 0.6.0 ignore that id, and always return
-    NOT_LEADER_OR_FOLLOWER. So send these requests only to brokers that report a metadata offset, and also end the wait
-    when the broker reports a later offset.
+    requests to the leaders. Redpanda ignores that id, and always returns NOT_LEADER_OR_FOLLOWER. So send these requests
+    only to brokers that report a metadata offset, and also end the wait when the broker reports a later offset.
     """
     replicas = ((node_id, partition) for partition in found for node_id in partition.followers)
     return _list_offsets(replicas, _DEBUGGING_REPLICA_ID)
