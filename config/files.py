@@ -7,6 +7,7 @@ hidden too if the user might have written the secret itself instead of a file na
 from __future__ import annotations
 
 import codecs
+import io
 from collections.abc import Iterable
 from pathlib import Path, PosixPath
 from typing import Final, TypeAlias, final
@@ -16,8 +17,12 @@ from tidegate.config.redaction import is_content, is_file_name
 
 DOCUMENT_BYTES_MAX: Final = 1 << 20
 SECRET_BYTES_MAX: Final = 65_536
-_BYTE_ORDER_MARKS: Final = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
-"""The encoding for each byte order mark. Editors on Windows write these marks, and `>` in PowerShell writes UTF-16."""
+NOT_DECODED: Final = "\ufffd"
+"""The character that replaces a byte that a decoder cannot read. Such a byte is harmless in a comment or in a setting
+that the sidecar does not use, so only a used value with this character is refused.
+"""
+_SAVE_AS_UTF_8: Final = "save the file as UTF-8"
+IS_UTF_16: Final = f"is UTF-16, or is not text; {_SAVE_AS_UTF_8}"
 
 
 @final
@@ -59,7 +64,7 @@ Source: TypeAlias = Path | Inline
 
 
 def read_text(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX) -> str:
-    """Return the text of a file. The encoding is UTF-8, unless the file begins with the byte order mark of UTF-16.
+    """Return the text of a file. The file must be UTF-8, with or without a byte order mark.
 
     Raises:
         ConfigError: the file cannot be read, is too large, or is not UTF-8.
@@ -96,7 +101,7 @@ def read_signing_key(path: str | Path) -> str:
     same errors as `read_secret`.
     """
     content = read_bytes(path, SECRET_BYTES_MAX, "delegation_token_secret_file")
-    text = ("\ufeff" if content.startswith(codecs.BOM_UTF8) else "") + text_of(path, content)
+    text = _utf_8(path, content, f"{_SAVE_AS_UTF_8} without a byte order mark")
     return _not_empty(path, text[:-1].removesuffix("\r") if text.endswith("\n") else text)
 
 
@@ -128,28 +133,47 @@ def read_bytes(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX, key: str
     raise file_error(path, reason)
 
 
-def decode(content: bytes, encoding: str, errors: str = "replace") -> str:
-    """Decode `content` with `encoding`. If the content begins with a byte order mark, use the encoding of that mark
-    instead.
+def read_unmarked(path: str | Source) -> bytes:
+    """Return the bytes of a text file, for a caller that chooses the encoding. See `without_mark`."""
+    return without_mark(path, read_bytes(path))
+
+
+def without_mark(path: str | Source, content: bytes) -> bytes:
+    """Return the `content` of the text file `path` without the byte order mark of UTF-8, which Notepad may write.
+
+    Raises:
+        ConfigError: the file is UTF-16, as `>` in PowerShell 5 writes it. No keys would be found in such a file.
     """
-    return content.decode(
-        next((name for mark, name in _BYTE_ORDER_MARKS.items() if content.startswith(mark)), encoding), errors
-    )
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0" in content[:2]:
+        raise file_error(path, IS_UTF_16)
+    return content.removeprefix(codecs.BOM_UTF8)
 
 
 def text_of(path: str | Source, content: bytes) -> str:
-    """Decode `content`, which was read from the file `path`. Raises `ConfigError` if the content is not valid text."""
-    try:
-        return decode(content, "utf-8", "strict")
-    except UnicodeDecodeError as error:
-        at = error.start
-    # Raised outside the handler: the decoding error contains the secret, and would appear in a traceback.
-    raise file_error(path, f"must be UTF-8 text; the byte at offset {at} is not")
+    """Decode `content`, which was read from the file `path`. Raises `ConfigError` if the content is not UTF-8."""
+    return _utf_8(path, without_mark(path, content), _SAVE_AS_UTF_8)
+
+
+def with_newlines(text: str) -> str:
+    """Return the text with a line feed at the end of each line, whichever line ends the editor has written.
+
+    `str.splitlines` is not suitable, because it also splits at characters that a password can contain.
+    """
+    return io.StringIO(text, newline=None).read()
 
 
 def file_error(path: str | Source, reason: str) -> ConfigError:
     """Return a `ConfigError` that concerns a whole file, and so has no line number."""
     return ConfigError([Fault(name=str(path), reason=reason)])
+
+
+def _utf_8(path: str | Source, content: bytes, remedy: str) -> str:
+    try:
+        return content.decode()
+    except UnicodeDecodeError as error:
+        at = error.start
+    # Raised outside the handler: the decoding error contains the secret, and would appear in a traceback.
+    raise file_error(path, f"must be UTF-8 text, but the byte at offset {at} is not; {remedy}")
 
 
 def _not_empty(path: str | Source, secret: str) -> str:

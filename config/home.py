@@ -7,39 +7,27 @@ Kafka's clients treat `~` as an ordinary folder name.
 from __future__ import annotations
 
 import os
-from pathlib import Path
+import re
+from typing import Final
 
-from tidegate.config.faults import ConfigError
-from tidegate.config.file_patterns import matching_files
-
-
-def starts_at_home(path: str) -> bool:
-    """Whether the path is `~`, or begins with `~/`."""
-    return path.partition("/")[0] == "~"
+_FROM_WILDCARD: Final = re.compile(r"/[^/]*[*?\[].*")
+"""Matches the end of a pattern such as `~/tls/ca*.crt`, from the first name with a wildcard."""
 
 
-def expand_home(path: str) -> tuple[str, str | None]:
-    """Replace a leading `~` in `path` with the home folder, and return the pair (path, warning). The warning is None,
-    unless the path has a leading `~` that was not replaced.
+def expand_home(path: str) -> str:
+    """Return `path` with the home folder in place of `~`, if the path is `~` or begins with `~/`.
 
-    Earlier releases treated `~` as an ordinary folder name, so a backend's data might be in a folder named `~`. A path
-    is therefore left unchanged if it exists as it is written.
+    Raises:
+        ValueError: the user has no home folder, or the path also exists in a folder named `~`. A backend's data might
+            be in that folder, and the backend must not start an empty cluster in the home folder instead.
     """
-    if not starts_at_home(path):
-        return path, None
-    if _exists_as_written(path):
-        return path, (
-            "exists in a folder named `~` in the working directory, which is used instead of the home folder; "
-            "rename that folder (`mv ./~ NAME`), and correct the path"
+    if path.partition("/")[0] != "~":
+        return path
+    if os.path.lexists(_FROM_WILDCARD.sub("", path)):
+        raise ValueError(
+            "may mean the home folder, or the folder named `~` in the working directory; rename that folder "
+            "(`mv ./~ NAME`), and correct the path if you mean that folder"
         )
-    expanded = os.path.expanduser(path)
-    if expanded == path:
-        return path, "is taken as a folder named `~`, because this user has no home folder; write the path out"
-    return expanded, None
-
-
-def _exists_as_written(path: str) -> bool:
-    try:
-        return any(os.path.lexists(str(file)) for file in matching_files(Path(path), "path"))
-    except ConfigError:
-        return False
+    if (expanded := os.path.expanduser(path)) == path:
+        raise ValueError("begins with `~`, but this user has no home folder; write the path out")
+    return expanded

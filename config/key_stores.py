@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, Literal, TypeAlias
 
 from tidegate.config import jks
-from tidegate.config.files import Source, decode, file_error, read_bytes, read_secret
+from tidegate.config.files import Source, file_error, read_bytes, read_secret, with_newlines, without_mark
 
 log = logging.getLogger("tidegate.config")
 
@@ -70,12 +70,14 @@ def read_pem(source: Source, label: Label, password_file: Source | None = None, 
         elif der := _DER.match(content):
             return _encoded(label, content) if (der[1] == b"\x02") == (label == "PRIVATE KEY") else ""
         else:
-            return _blocks(decode(content, "latin-1"), label)
-    except PermissionError:
+            return _blocks(without_mark(source, content).decode("latin-1"), label)
+    except PermissionError as error:
         reason = f"cannot be opened with the password in {password_file}, or is damaged"
         if password_file is None:
             names = "ssl.keystore.password, or key" if own else "ssl.truststore.password, or ca"
             reason = f"needs its password; set {names}_password_file in YAML"
+        elif error.args:
+            reason += f". {error}"
     except ValueError as error:
         reason = str(error)
     else:
@@ -95,7 +97,7 @@ def _blocks(text: str, label: Label) -> str:
     Inside a block, a properties file has spaces instead of line breaks, and an environment variable has `\n`.
     """
     blocks = []
-    for name, body, end in _BLOCK.findall(_COMMENT.sub("", text.replace("\r", "\n")).replace("\\n", "\n")):
+    for name, body, end in _BLOCK.findall(_COMMENT.sub("", with_newlines(text)).replace("\\n", "\n")):
         if name == label or (label == "PRIVATE KEY" and name.endswith(label)):
             data = "".join(_HEADER.sub("", body).split())
             headers = _HEADER.findall(body)
@@ -114,14 +116,14 @@ def _block(name: str, data: str, headers: list[str]) -> str:
 
 
 def _pkcs12(source: Source, content: bytes, password: str | None, label: Label, own: bool) -> _KeysAndCertificates:
-    # Imported here, because it takes 15 MB of memory, and only this format needs it.
+    # Imported here, because it takes 9 MB of memory, and only this format needs it.
     from tidegate.config import pkcs12
 
     if not own:
         return [], pkcs12.trusted(content, password)
     try:
         keys, chain, aliases = pkcs12.identity(content, password)
-    except ValueError:
+    except (PermissionError, ValueError):
         # The certificates may come from another file.
         if label == "PRIVATE KEY" and (key := pkcs12.key_alone(content, password)):
             return [key], []

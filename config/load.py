@@ -19,11 +19,11 @@ from pydantic import BaseModel
 from tidegate.config import retired
 from tidegate.config.clients.system_properties import system_properties
 from tidegate.config.faults import ConfigError, Fault, KeyPath
-from tidegate.config.files import Source, file_error, read_bytes, read_text, text_of
-from tidegate.config.home import expand_home, starts_at_home
+from tidegate.config.files import Source, file_error, read_text, read_unmarked, text_of
+from tidegate.config.home import expand_home
 from tidegate.config.keys import key_at
 from tidegate.config.origin import Form, Interface, Origin
-from tidegate.config.rules import NEEDS_SIDECAR_IDENTITY, Violation, leads_to
+from tidegate.config.rules import NEEDS_SIDECAR_IDENTITY, leads_to
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
@@ -155,7 +155,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     """
     from tidegate.config.backend import BackendConfig
 
-    content = read_bytes(path)
+    content = read_unmarked(path)
     if (keys := _from_properties(path, content, prefers_servers=True, is_check=True)) is not None:
         cluster = Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
         return cluster if "bootstrap_servers" in keys else cluster.model_copy(update={"bootstrap_servers": ()})
@@ -184,7 +184,7 @@ def read_command_config(
     Raises:
         ConfigError: with all errors of the file, sorted by line.
     """
-    content = read_bytes(path)
+    content = read_unmarked(path)
     if (keys := _from_properties(path, content, needs_servers, command, interface)) is None:
         cluster, key_prefix = _command_cluster(_document(text_of(path, content), str(path)))
         keys = {key: value for key, value in cluster if key in ("bootstrap_servers", *_CommandCluster.model_fields)}
@@ -266,7 +266,7 @@ def _with_command_config(document: Document, command: Sequence[str]) -> Any:
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
             needs_servers = "bootstrap_servers" not in cluster
             prefers_servers = os.environ.get(_PREFER_FILE_BROKERS) == "true"
-            keys = _from_properties(path, read_bytes(path), needs_servers, command, prefers_servers=prefers_servers)
+            keys = _from_properties(path, read_unmarked(path), needs_servers, command, prefers_servers=prefers_servers)
             if keys is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
             merged: dict[Any, Any] = {**keys, **cluster, "command_config": path}
@@ -322,10 +322,10 @@ def _command_cluster(document: Document) -> tuple[Section, str]:
         around = ()
     elif isinstance(tree, dict) and "security" in tree:
         around = ("cluster",)
+    _expand_homes(_CommandConfig, document, around)
     for key in reversed(around):
         tree = {str(key): tree}
-    warnings = _expand_homes(_CommandConfig, tree)
-    cluster = _from_document(_CommandConfig, document, tree, warnings, depth=len(around)).cluster
+    cluster = _from_document(_CommandConfig, document, tree, depth=len(around)).cluster
     return cluster, "".join(f"{key}." for key in ("cluster", "security")[len(around) :])
 
 
@@ -414,8 +414,8 @@ def _document(text: str, name: str, environment: Mapping[str, str] | None = None
 
 def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) -> Model:
     try:
-        warnings = _expand_homes(model, document.value)
-        return _from_document(model, document, _with_both_families(_with_command_config(document, command)), warnings)
+        _expand_homes(model, document)
+        return _from_document(model, document, _with_both_families(_with_command_config(document, command)))
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 
@@ -426,22 +426,30 @@ def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) 
         raise
 
 
-def _expand_homes(model: type[BaseModel], tree: Any, path: KeyPath = ()) -> list[Violation]:
-    """Replace a leading `~` with the home folder in every file path of the parsed configuration `tree`. The tree is
-    changed in place. Return a warning for each `~` that was not replaced.
+def _expand_homes(model: type[BaseModel], document: Document, around: KeyPath = ()) -> None:
+    """Replace a leading `~` with the home folder in every file path of `document`, which is changed in place. `around`
+    names the sections of `model` that the document leaves out.
+
+    Raises:
+        ConfigError: with each path that `expand_home` refuses.
     """
-    if not isinstance(tree, dict | list):
-        return []
-    warnings = []
-    for name, value in tree.items() if isinstance(tree, dict) else enumerate(tree):
-        at = (*path, name)
-        if isinstance(value, str) and starts_at_home(value) and _is_path(model, at):
-            tree[name], warning = expand_home(value)
-            if warning:
-                warnings.append((at, warning))
-        else:
-            warnings += _expand_homes(model, value, at)
-    return warnings
+    faults = []
+
+    def expand(tree: Any, path: KeyPath) -> None:
+        for name, value in tree.items() if isinstance(tree, dict) else enumerate(tree):
+            at = (*path, name)
+            if isinstance(value, dict | list):
+                expand(value, at)
+            elif isinstance(value, str) and value.startswith("~") and _is_path(model, (*around, *at)):
+                try:
+                    tree[name] = expand_home(value)
+                except ValueError as error:
+                    faults.append(document.fault(at, str(error)))
+
+    if isinstance(document.value, dict):
+        expand(document.value, ())
+    if faults:
+        raise ConfigError([*document.faults, *faults])
 
 
 def _is_path(model: type[BaseModel], at: KeyPath) -> bool:
@@ -457,9 +465,7 @@ def _fits_better(model: type[BaseModel], other: type[BaseModel], document: Docum
     return len(names & model.model_fields.keys()) > len(names & other.model_fields.keys())
 
 
-def _from_document(
-    model: type[Model], document: Document, tree: Plain, path_warnings: list[Violation], depth: int = 0
-) -> Model:
+def _from_document(model: type[Model], document: Document, tree: Plain, depth: int = 0) -> Model:
     """Validate the parsed configuration `tree` against the pydantic model `model`, and return the model instance.
     Warnings are logged, and errors raise a `ConfigError`.
 
@@ -474,7 +480,6 @@ def _from_document(
         faults += (document.invalid(at, reason) for at, reason in places if not document.is_faulty(at))
     if faults or config is None:
         raise ConfigError(faults)
-    warnings += ((at[depth:], reason) for at, reason in path_warnings)
     warnings += ((at, "is taken as text; an environment variable has braces: `${NAME}`") for at in document.unbraced)
     for at, reason in sorted(warnings, key=lambda warning: document.line(warning[0])):
         log.warning("%s", document.fault(at, reason))

@@ -1,14 +1,12 @@
 """Reads PKCS12 key stores, and returns their keys and certificates in DER encoding.
 
-A wrong password or a damaged store raises `PermissionError`. Any other error raises `ValueError` with a message for
-users. Import this module only when a PKCS12 store must be read, because `cryptography` takes 15 MB of memory.
+A store that cannot be opened, as with a wrong password, raises `PermissionError`. A certificate that cannot be read
+raises `ValueError`. Both have a message for users. Import this module only when a PKCS12 store must be read, because
+`cryptography` takes 9 MB of memory.
 """
 
 from __future__ import annotations
 
-import contextlib
-import hashlib
-import hmac
 import re
 import warnings
 from typing import Final, NamedTuple
@@ -34,17 +32,18 @@ _KEY_BAG: Final = re.compile(re.escape(bytes.fromhex("060b2a864886f70d010c0a01")
 """
 _ALIAS: Final = re.compile(re.escape(bytes.fromhex("06092a864886f70d010914")) + rb"\x31\x81?.\x1e\x81?(.)", re.DOTALL)
 """Matches the start of an entry's alias (the attribute friendlyName), and captures the alias's length in bytes."""
-_DIGESTS: Final = {
-    bytes.fromhex("2b0e03021a"): "sha1",
-    **{bytes.fromhex(f"60864801650304020{n}"): name for n, name in enumerate(("sha256", "sha384", "sha512"), 1)},
-}
-_ITERATIONS_MAX: Final = 1_000_000
-_TO_JKS: Final = "keytool -importkeystore -srckeystore FILE -destkeystore client.jks -deststoretype JKS"
-_TWO_PASSWORDS: Final = (
-    "has different passwords for the store and for its key, and the sidecar accepts only the key's password. "
-    "Export the certificates: `openssl pkcs12 -legacy -nokeys -in FILE -out chain.pem`. Then set "
-    "ssl.certificate.location to chain.pem, and ssl.key.location to this store (in YAML, cert_file and key_file)"
+_NOT_STRICT: Final = (
+    "has a certificate that is not strictly encoded (Java 8's keytool writes such certificates for EC keys); the "
+    "password is right. Convert it: keytool -importkeystore -srckeystore FILE -destkeystore client.jks "
+    "-deststoretype JKS"
 )
+_OTHER_CAUSES: Final = (
+    "If the password is right, the store has an algorithm that is not supported, or has different passwords for the "
+    "store and for its key. Then export the certificates: `openssl pkcs12 -legacy -nokeys -in FILE -out chain.pem`. "
+    "For a key store, set ssl.certificate.location to chain.pem, ssl.key.location to this store, and ssl.key.password "
+    "to the key's password (in YAML, cert_file, key_file and key_password_file)"
+)
+"""`cryptography` raises the same error for these causes as for a wrong password."""
 
 
 class Identity(NamedTuple):
@@ -85,7 +84,7 @@ def key_alone(store: bytes, password: str | None) -> bytes | None:
     if (bag := _KEY_BAG.search(store)) is None or not password:
         return None
     try:
-        key = load_der_private_key(_element(store[bag.end() :])[0], password.encode())
+        key = load_der_private_key(_element(store[bag.end() :]), password.encode())
     except (ValueError, TypeError, IndexError, UnsupportedAlgorithm):
         return None
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
@@ -97,71 +96,18 @@ def _load(store: bytes, password: str | None) -> tuple[list[bytes], list[x509.Ce
         with warnings.catch_warnings(action="ignore"):
             key, first, others = pkcs12.load_key_and_certificates(store, password.encode() if password else None)
     except (ValueError, UnsupportedAlgorithm) as error:
-        raise _diagnose(store, password or "", error) from None
+        raise (ValueError(_NOT_STRICT) if "Certificate" in str(error) else PermissionError(_OTHER_CAUSES)) from None
     keys = [] if key is None else [key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())]
     return keys, [each for each in (first, *others) if each is not None]
 
 
-def _diagnose(store: bytes, password: str, error: Exception) -> Exception:
-    """Return an exception that explains why a store could not be loaded.
-
-    `cryptography` raises the same error for most causes, so the password is tried separately on the key and on the
-    store.
-    """
-    if "Certificate" in str(error):
-        return ValueError(
-            "has a certificate that is not strictly encoded (Java 8's keytool writes such certificates for EC "
-            f"keys); the password is right. Convert it: {_TO_JKS}"
-        )
-    opens_key, opens_store = key_alone(store, password) is not None, _is_intact(store, password)
-    if opens_key and opens_store is False:
-        return ValueError(f"{_TWO_PASSWORDS}. If it has only one password, it is damaged")
-    if opens_store and not opens_key and _KEY_BAG.search(store):
-        return ValueError(f"{_TWO_PASSWORDS}. If it has only one password, the key's algorithm is not supported")
-    if opens_store:
-        return ValueError(f"has an algorithm that is not supported; the password is right. Convert it: {_TO_JKS}")
-    return PermissionError()
-
-
-def _is_intact(store: bytes, password: str) -> bool | None:
-    """Check the store's message authentication code (MAC) with `password`. Return True if the MAC is correct, False if
-    it is wrong, and None if it is missing or cannot be checked.
-
-    RFC 7292, appendix B, defines how the MAC's key is derived.
-    """
-    with contextlib.suppress(ValueError, IndexError, KeyError):
-        _version, content, mac = _elements(_element(store)[0])
-        digest_info, salt, *rounds = _elements(mac)
-        algorithm, expected = _elements(digest_info)
-        name, iterations = _DIGESTS[_elements(algorithm)[0]], int.from_bytes(rounds[0]) if rounds else 1
-        if iterations <= _ITERATIONS_MAX:
-            size = hashlib.new(name).block_size
-            parts = (b"\x03", salt, f"{password}\0".encode("utf-16-be"))
-            key = b"".join((part * size)[: -(-len(part) // size) * size] for part in parts)
-            for _ in range(iterations):
-                key = hashlib.new(name, key).digest()
-            return hmac.digest(key, _element(_elements(content)[1])[0], name) == expected
-    return None
-
-
-def _element(der: bytes) -> tuple[bytes, bytes]:
-    """Return the content of the first DER element in `der`, and the bytes after that element."""
+def _element(der: bytes) -> bytes:
+    """Return the content of the first DER element in `der`."""
     start = 2 + (der[1] & 0x7F if der[1] & 0x80 else 0)
     end = start + (int.from_bytes(der[2:start]) if der[1] & 0x80 else der[1])
     if der[1] == 0x80 or end > len(der):
         raise ValueError("not DER")
-    return der[start:end], der[end:]
-
-
-def _elements(der: bytes) -> list[bytes]:
-    """Return the contents of the first three DER elements in `der`, as a list. The list is shorter if `der` has fewer
-    elements.
-    """
-    contents: list[bytes] = []
-    while der and len(contents) < 3:
-        content, der = _element(der)
-        contents.append(content)
-    return contents
+    return der[start:end]
 
 
 def _aliases_of_keys(store: bytes) -> list[str]:

@@ -34,7 +34,7 @@ _END: Final = "-----END CERTIFICATE-----"
 _VALIDITY: Final = re.compile(rb"0.(?:\x17\r\d{12}|\x18\x0f\d{14})Z(?:\x17\r(\d{12})|\x18\x0f(\d{14}))Z", re.DOTALL)
 """Matches the validity period in a DER certificate, and captures the expiry time.
 
-It accepts the two time formats that RFC 5280 (4.1.2.5) allows. An X.509 library would take 15 MB of memory for this one
+It accepts the two time formats that RFC 5280 (4.1.2.5) allows. An X.509 library would take 8 MB of memory for this one
 field.
 """
 _VERIFY: Final = {"none": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}

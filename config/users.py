@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import read_secret
+from tidegate.config.files import read_secret, with_newlines
 
 USERS_MAX: Final = 10_000
 
@@ -21,7 +21,7 @@ def read_users(path: str | Path) -> dict[str, str]:
         ConfigError: the file cannot be read, or a line is invalid.
     """
     users: dict[str, str] = {}
-    for number, line in enumerate(read_secret(path, "users_file").splitlines(), 1):
+    for number, line in enumerate(with_newlines(read_secret(path, "users_file")).split("\n"), 1):
         if not line.strip() or line.startswith("#"):
             continue
         name, colon, password = line.partition(":")

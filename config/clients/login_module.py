@@ -13,7 +13,7 @@ from tidegate.config.clients.properties import Property
 from tidegate.config.clients.system_properties import JAAS_FILE, SystemProperty, expand, jaas_file
 from tidegate.config.clients.translation import JAAS, Translation
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import decode, read_bytes
+from tidegate.config.files import read_unmarked
 
 KERBEROS_MODULE: Final = "Krb5LoginModule"
 
@@ -78,7 +78,7 @@ def _read_module(file: Path, named_by: SystemProperty, mechanism: str) -> LoginM
         return ConfigError([Fault(name=str(file), line=line, reason=f"{reason} ({origin})")])
 
     try:
-        modules = parse_jaas_file(decode(read_bytes(file), "utf-8")).get(_ENTRY)
+        modules = parse_jaas_file(read_unmarked(file).decode(errors="replace")).get(_ENTRY)
     except JaasError as invalid:
         raise error(str(invalid), invalid.line) from None
     except ConfigError as unreadable:

@@ -19,10 +19,9 @@ import javaproperties
 from tidegate.config.clients import kcat_lines
 from tidegate.config.clients.system_properties import properties_in
 from tidegate.config.faults import ConfigError, Fault, printable
-from tidegate.config.files import Inline, decode, read_bytes, read_text
+from tidegate.config.files import Inline, read_text, read_unmarked, with_newlines
 from tidegate.config.redaction import HIDDEN, is_file_name, shown_key, shown_variable
 
-_LINE_END: Final = re.compile(r"\r\n?|\n")
 _BLANKS: Final = " \t\f\r\n"
 _OF_YAML: Final = re.compile(r"""[{\s]*["']?(cluster|cluster_id|security|protocol|ssl|sasl)["']?\s*:""")
 _PROPERTY: Final = re.compile(r"\s*(export |%[\w,-]+\.)?[\w.-]+\s*=|\w+\.[\w.]+[\s:]")
@@ -37,10 +36,12 @@ _JAVA_VARIABLES: Final = ("JAVA_OPTS", "JAVA_OPTS_APPEND", "JAVA_TOOL_OPTIONS", 
 _OF_JAVA: Final = re.compile(r"\s*(sasl\.jaas\.config|ssl\.truststore\.|config\.providers)")
 _OF_LIBRDKAFKA: Final = re.compile(
     r"\s*(sasl\.(username|password|mechanisms|oauthbearer\.method)|ssl\.(ca|certificate|key)\.(location|pem))\s*="
+    r"|\s*(sasl\.kerberos\.keytab|(ssl\.crl|https\.ca)\.location)\s*="
     # Java refuses a `\u` without four hexadecimal digits.
     r"|\s*ssl\.keystore\.password=(?:[^\\]|\\[^u])*+\\u(?![0-9a-fA-F]{4})"
 )
 _KEY_PASSWORDS: Final = ("ssl.key.password", "ssl.keystore.password")
+USE_ESCAPES: Final = "write each character that is not ASCII as an escape, such as \\u00eb"
 PROVIDER_VARIABLE: Final = re.compile(r"\$\{([^{}:]*):(?:([^{}:]*):)?([^{}]*)\}")
 """Matches a variable of a Kafka config provider, `${provider:[path:]key}` (KIP-297)."""
 _CONTINUATIONS_MAX: Final = 5000
@@ -100,7 +101,8 @@ class Property:
 class PropertiesFile:
     """The name and the unparsed content of a configuration file of a Kafka client or of an application.
 
-    The content is parsed later, because each application framework parses it in its own way.
+    The content is parsed later, because each application framework parses it in its own way. It has no byte order
+    mark (see `without_mark`).
     """
 
     content: bytes = field(repr=False)
@@ -112,7 +114,7 @@ class PropertiesFile:
         or Quarkus.
         """
         name = Path(self.name).name
-        has_key = _WORD_OF_FRAMEWORK.search(decode(self.content, "latin-1")) is not None
+        has_key = _WORD_OF_FRAMEWORK.search(self.content.decode("latin-1")) is not None
         return name.startswith("application") or has_key or is_yaml(self.content, name)
 
     def of_client(self) -> dict[str, Property]:
@@ -123,7 +125,7 @@ class PropertiesFile:
         Raises:
             ConfigError: the syntax is invalid.
         """
-        lines = _LINE_END.split(decode(self.content, "utf-8"))
+        lines = _lines(self.content, "utf-8")
         if any(map(_OF_LIBRDKAFKA.match, lines)) and not any(map(_OF_JAVA.match, lines)):
             found = _of_librdkafka(lines, self.name)
         else:
@@ -139,7 +141,7 @@ def are_properties(content: bytes, name: str = "") -> bool:
     """Return True if the file configures a Kafka client or an application. Return False if the file seems to be
     Tidegate's own YAML configuration.
     """
-    lines = _LINE_END.split(decode(content, "latin-1"))
+    lines = _lines(content, "latin-1")
     if is_yaml(content, name) or any(map(_KEY_OF_FRAMEWORK.match, lines)):
         return True
     return any(map(_PROPERTY.match, lines)) and not any(map(_OF_YAML.match, lines))
@@ -151,7 +153,7 @@ def is_yaml(content: bytes, name: str) -> bool:
     The result is False for Tidegate's own YAML. An application's file may have keys with the same names as Tidegate's
     keys.
     """
-    lines = _LINE_END.split(decode(content, "latin-1"))
+    lines = _lines(content, "latin-1")
     is_named = name.endswith((".yaml", ".yml"))
     has_section = any(map(_SECTION_OF_FRAMEWORK.match, lines))
     # In YAML, the continuation lines of a quoted value need no indentation, and may look like properties.
@@ -183,7 +185,7 @@ def java_documents(content: bytes, name: str, encoding: str) -> list[dict[str, P
     Raises:
         ConfigError: the syntax is invalid.
     """
-    text = _LINE_END.sub("\n", decode(content, encoding))
+    text = with_newlines(content.decode(encoding, "replace"))
     if text.count("\\\n") > _CONTINUATIONS_MAX:
         raise ConfigError([Fault(name=name, reason=f"must have at most {_CONTINUATIONS_MAX} continuation lines")])
     documents: list[dict[str, Property]] = [{}]
@@ -285,13 +287,17 @@ def _look_up(provider: Property, path: str, key: str) -> str | None:
         case "FileConfigProvider" if not os.path.exists(path):
             return None
         case "FileConfigProvider":
-            found = _of_java(read_bytes(path), path, "utf-8").get(key)
+            found = _of_java(read_unmarked(path), path, "utf-8").get(key)
             return None if found is None else found.value
         case "DirectoryConfigProvider":
             return read_text(Path(path, key)) if os.path.exists(Path(path, key)) else None
         case _:
             reason = "must be Kafka's EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
             raise ConfigError([provider.fault(reason)])
+
+
+def _lines(content: bytes, encoding: str) -> list[str]:
+    return with_newlines(content.decode(encoding, "replace")).split("\n")
 
 
 def _of_librdkafka(lines: list[str], name: str) -> dict[str, Property]:

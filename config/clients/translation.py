@@ -6,7 +6,6 @@ The steps of the translation are in `client_settings`.
 
 from __future__ import annotations
 
-import contextlib
 import logging
 import os
 import re
@@ -15,10 +14,10 @@ from typing import Any, Final
 
 from tidegate.config.clients.client_options import is_option_of, is_without_effect, why_not_followed
 from tidegate.config.clients.jaas import explain_no_break_space
-from tidegate.config.clients.properties import Property, provided
+from tidegate.config.clients.properties import USE_ESCAPES, Property, provided
 from tidegate.config.clients.system_properties import SystemProperties, SystemProperty
 from tidegate.config.faults import ConfigError, Fault, dotted
-from tidegate.config.files import DefaultTrustStore
+from tidegate.config.files import NOT_DECODED, DefaultTrustStore
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.validation import validate
 
@@ -27,6 +26,8 @@ log = logging.getLogger("tidegate.config")
 JAAS: Final = "sasl.jaas.config "
 """The options of the login module become properties with this prefix."""
 _UNKNOWN: Final = "is a security setting that is not supported, or misspelt"
+_GARBLED: Final = re.compile(r"[\xc2-\xf4][\x80-\xbf]")
+"""Matches the start of a UTF-8 character that was decoded as ISO 8859-1."""
 
 
 def as_text(setting: Property) -> str:
@@ -35,11 +36,12 @@ def as_text(setting: Property) -> str:
 
 
 def as_path(setting: Property) -> str:
-    """Return the property's value as a file path. UTF-8 text that was wrongly decoded as ISO 8859-1 is repaired."""
-    # Java decodes a UTF-8 file as ISO 8859-1. A password may really have been set to the garbled text, but no file has
-    # such a name.
-    with contextlib.suppress(UnicodeError):
-        return setting.value.encode("latin-1").decode()
+    """Return the property's value as a file path. Raise `ConfigError` if the path was garbled, because a Java file was
+    saved as UTF-8. The error "No such file" would not name that cause.
+    """
+    if setting.line is not None and _GARBLED.search(setting.value):
+        reason = f"is read as ISO 8859-1, as Java reads it; use a path in ASCII, or {USE_ESCAPES}"
+        raise ConfigError([setting.fault(reason)])
     return setting.value
 
 
@@ -105,8 +107,10 @@ class Translation:
         """Set a key of the sidecar's configuration, such as `ssl.ca_file`. `origin` is the client's property that the
         value comes from.
 
-        An error is recorded if another property has already set the key.
+        An error is recorded if another property has already set the key, or if the value could not be decoded.
         """
+        if NOT_DECODED in origin.value:
+            self.faults.append(origin.fault("has a byte that is not UTF-8; save the file with this value as UTF-8"))
         if (other := self._origins.setdefault(key, origin)) is not origin:
             self.faults.append(origin.fault(f"cannot be combined with {other.key}"))
         section, _, name = key.rpartition(".")

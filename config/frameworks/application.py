@@ -17,7 +17,7 @@ from typing import Final
 
 from tidegate.config.clients.properties import PropertiesFile, Property, is_yaml
 from tidegate.config.faults import ConfigError
-from tidegate.config.files import decode, file_error, read_bytes
+from tidegate.config.files import file_error, read_unmarked, with_newlines
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
 from tidegate.config.frameworks.clients import (
@@ -244,7 +244,7 @@ def _texts(file: Path, content: bytes) -> list[str]:
     for other in neighbours[:FILES_MAX] if has_usual_name(file) else ():
         # This user may have no permission to read the file of an inactive profile.
         with contextlib.suppress(ConfigError):
-            texts.append(_text(other, read_bytes(other)) if other.is_file() else "")
+            texts.append(_text(other, read_unmarked(other)) if other.is_file() else "")
     return texts
 
 
@@ -256,7 +256,7 @@ def _bootstrap_texts(file: Path) -> list[str]:
     texts = []
     for other in (file.with_name(f"bootstrap{suffix}") for suffix in SUFFIXES) if has_usual_name(file) else ():
         with contextlib.suppress(ConfigError):
-            texts.append(_text(other, read_bytes(other)) if other.is_file() else "")
+            texts.append(_text(other, read_unmarked(other)) if other.is_file() else "")
     return texts
 
 
@@ -266,10 +266,10 @@ def _text(file: Path, content: bytes) -> str:
 
     If a YAML file is indented as a whole, or is written as JSON, its keys are appended as extra lines.
     """
-    text = decode(content, "latin-1").replace("\r", "\n")
+    text = with_newlines(content.decode("latin-1"))
     if _HIDDEN_TOP_LEVEL.search(text) and is_yaml(content, file.name):
         with contextlib.suppress(ConfigError):
-            documents = read_application_yaml(decode(content, "utf-8"), str(file), "unknown")
+            documents = read_application_yaml(content.decode(errors="replace"), str(file), "unknown")
             text += "".join({f"\n{key[:_KEY_START]}=" for document in documents for key in document})
     return text
 

@@ -8,7 +8,6 @@ profiles are active, and knows nothing of Kafka.
 
 from __future__ import annotations
 
-import codecs
 import logging
 import os
 import re
@@ -17,9 +16,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from tidegate.config.clients.properties import Property, is_yaml, java_documents, java_options
+from tidegate.config.clients.properties import USE_ESCAPES, Property, is_yaml, java_documents, java_options
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import decode, read_bytes
+from tidegate.config.files import IS_UTF_16, NOT_DECODED, read_unmarked
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
 from tidegate.config.frameworks.command_line import COMMAND, assignments
 from tidegate.config.frameworks.other_frameworks import OtherFramework
@@ -51,6 +50,13 @@ _RUNS_TESTS: Final = re.compile(
     r"(?:test|integration-test|package|verify|install|check|build|quarkusTest)(?![^\s;&|])"
 )
 """Matches the command line of a build tool whose goal includes running the tests."""
+_YAML_SUFFIXES: Final = (".yaml", ".yml")
+_ENCODINGS: Final = {"spring": "latin-1", "quarkus": "utf-8", "unknown": "ascii"}
+"""The encoding of a properties file, for each `Dialect`."""
+_NOT_ASCII: Final = (
+    "has a value that is not ASCII, and the sidecar cannot tell in which encoding the application reads it; "
+    f"{USE_ESCAPES}"
+)
 _OPTION_FOR: Final = {
     "spring-boot.run.profiles": "spring.profiles.active",
     "spring.config.additional.location": "spring.config.additional-location",
@@ -148,17 +154,20 @@ class Application:
             return self._parse(self.content, file, is_yaml(self.content, file.name))
         if not os.path.isfile(file):
             return []
-        return self._parse(read_bytes(file), file, (suffix or file.suffix) in (".yaml", ".yml"))
+        return self._parse(read_unmarked(file), file, (suffix or file.suffix) in _YAML_SUFFIXES)
 
     def read_unfollowed(self, file: Path, suffix: str | None, doubt: Fault) -> list[Document]:
         """Parse a file that the application might read, and mark all its properties as uncertain, with the reason
         `doubt`.
 
-        If the file cannot be read, log a warning and return an empty list.
+        If the file cannot be read, log a warning and return an empty list. But raise `ConfigError` for YAML in UTF-16,
+        because the application can read such a file, and may find other brokers there.
         """
         try:
             return [doubted(document, doubt) for document in self.read(file, suffix)]
         except ConfigError as error:
+            if error.faults[0].reason == IS_UTF_16 and (suffix or file.suffix) in _YAML_SUFFIXES:
+                raise
             self.warn(f"{error}; if the application has brokers or a login there, the sidecar does not use them")
             return []
 
@@ -249,14 +258,14 @@ class Application:
 
     def _parse(self, content: bytes, file: Path, as_yaml: bool) -> list[Document]:
         if as_yaml:
-            return read_application_yaml(decode(content, "utf-8"), str(file), self.dialect)
-        is_utf_8 = self.dialect == "quarkus" or (self.dialect == "unknown" and "\ufffd" not in decode(content, "utf-8"))
-        documents = java_documents(content.removeprefix(codecs.BOM_UTF8), str(file), "utf-8" if is_utf_8 else "latin-1")
-        if content.startswith(codecs.BOM_UTF8) and self.dialect != "unknown":
-            reason = "Java takes the byte order mark for a part of this name; save the file without it"
-            marked = {key: each for key, each in documents[0].items() if each.line == 1}
-            documents[0] |= doubted(marked, Fault(name=str(file), line=1, reason=reason))
-        return documents
+            return read_application_yaml(content.decode(errors="replace"), str(file), self.dialect)
+        documents = java_documents(content, str(file), _ENCODINGS[self.dialect])
+        if self.dialect != "unknown":
+            return documents
+        return [
+            {key: with_doubt(each, _NOT_ASCII) if NOT_DECODED in each.value else each for key, each in document.items()}
+            for document in documents
+        ]
 
 
 def has_usual_name(file: Path) -> bool:

@@ -17,7 +17,6 @@ from typing import Final
 
 from tidegate.config.clients.properties import PropertiesFile, Property, is_yaml, java_documents
 from tidegate.config.faults import SHOWN_MAX, ConfigError, Fault
-from tidegate.config.files import decode
 from tidegate.config.frameworks.clients import PLAIN_FILE, PROTOCOL
 from tidegate.config.frameworks.own_prefixes import is_secure
 
@@ -77,5 +76,5 @@ def _documents(file: PropertiesFile) -> list[dict[str, Property]]:
     # Only Spring's dialect keeps the keys within a list, but it refuses a key that is repeated.
     for dialect in ("spring", "unknown"):
         with contextlib.suppress(ConfigError):
-            return read_application_yaml(decode(file.content, "utf-8"), file.name, dialect)
+            return read_application_yaml(file.content.decode(errors="replace"), file.name, dialect)
     return []

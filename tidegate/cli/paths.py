@@ -23,10 +23,10 @@ class _Path(click.ParamType):  # type: ignore[type-arg]  # generic only from cli
 
         The code that opens the file reports any errors.
         """
-        path, warning = expand_home(value)
-        if warning:
-            click.echo(f"{one_line(path)}: {warning}", err=True)
-        return path
+        try:
+            return expand_home(value)
+        except ValueError as error:
+            self.fail(f"{one_line(value)} {error}", param, ctx)
 
 
 PATH: Final = _Path()

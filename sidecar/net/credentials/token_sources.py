@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import SECRET_BYTES_MAX, decode
+from tidegate.config.files import SECRET_BYTES_MAX
 from tidegate.config.sidecar import Sasl
 from tidegate.runtime.install_advice import install_command
 from tidegate.sidecar.net.credentials.jwt import claims_of, json_object
@@ -68,12 +68,12 @@ def read_token_response(content: bytes, now_s: float) -> Token:
     Raises:
         NoToken: the output has none of these formats.
     """
-    fields = json_object(content) or {"token": decode(content, "latin-1").strip()}
+    fields = json_object(content) or {"token": content.decode("utf-8-sig", "replace").strip()}
     if isinstance(fields.get("status"), dict):
         fields = fields["status"]
     value = fields.get("access_token") or fields.get("accessToken") or fields.get("token")
     if len(content) > SECRET_BYTES_MAX or not isinstance(value, str) or not BEARER_TOKEN.fullmatch(value):
-        raise NoToken("the result is neither a bearer token nor JSON with access_token")
+        raise NoToken("the result is neither a bearer token nor JSON with access_token, in UTF-8")
     claims = claims_of(value)
     expires_s, issued_s = _seconds(lambda: claims["exp"]), _seconds(lambda: claims["iat"])
     if expires_s is not None and expires_s > now_s:

@@ -94,7 +94,9 @@ class Drawing:
         else:
             text = "---\n".join(self.yaml(self.nested(document), "") for document in documents)
         text = text.replace("\n", self.one("\n", "\n", "\r\n"))
-        self.project.files[name] = text.encode("utf-8-sig" if self.odd(0.02) else "utf-8")
+        # Java takes a byte order mark for a part of the first property's name, and the sidecar removes the mark.
+        has_mark = self.odd(0.02) and not name.endswith(".properties")
+        self.project.files[name] = text.encode("utf-8-sig" if has_mark else "utf-8")
 
     def lines(self, key, value):
         if isinstance(value, list):

@@ -55,9 +55,10 @@ def test_command_keeps_its_tilde(home):
     assert parsed("run --bootstrap a -- ssh host ~/a")["command"] == ("ssh", "host", "~/a")
 
 
-def test_existing_file_is_kept_with_a_warning(home):
+def test_file_in_a_folder_named_tilde_is_refused(home):
     Path("~").mkdir()
     Path("~/a.yaml").write_text("cluster: {bootstrap_servers: kafka}")
     result = CliRunner().invoke(tidegate, ["check", "~/a.yaml"])
-    assert (result.exit_code, result.stdout) == (0, "~/a.yaml: valid sidecar configuration\n")
-    assert result.stderr.startswith("~/a.yaml: exists in a folder named `~`")
+    assert result.exit_code == 2
+    assert "~/a.yaml may mean the home folder, or the folder named `~`" in result.stderr
+    assert CliRunner().invoke(tidegate, ["check", "./~/a.yaml"]).exit_code == 0

@@ -41,11 +41,31 @@ def saved(text, encoding="utf-8"):
     return "f"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "cp1252"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 def test_however_it_is_saved(encoding, line_end):
     sasl = load_security(saved(f"{PLAIN}# Zoë's\nacks=all\n".replace("\n", line_end), encoding)).sasl
     assert (sasl.mechanism, sasl.username, sasl.password_file) == ("PLAIN", "app", SECRET)
+
+
+def test_mark_of_notepad_changes_neither_the_first_line_nor_the_encoding():
+    text = f"ssl.truststore.location=ca.jks\n{PLAIN}".replace("hunter2", "Zoë")
+    marked = load_security(saved(text, "utf-8-sig"))
+    assert (marked.ssl.ca_file, marked.sasl.password_file) == (Path("ca.jks"), Inline("", "ZoÃ«"))
+    assert marked == load_security(saved(text))
+
+
+@pytest.mark.parametrize(
+    ("text", "encoding", "fault"),
+    [
+        (PLAIN, "utf-16", "f: is UTF-16.*save the file as UTF-8"),
+        (f"{SSL}ssl.truststore.location=Zoë.jks", "utf-8", "f:2: ssl.truststore.location: is read as ISO 8859-1"),
+        (f"{SASL}PLAIN\nsasl.username=a\nsasl.password=Zoë", "cp1252", "f:4: sasl.password: .* as UTF-8"),
+    ],
+)
+def test_file_in_another_encoding_than_its_client_reads_is_refused(text, encoding, fault):
+    with pytest.raises(ConfigError, match=fault):
+        load_security(saved(text, encoding))
 
 
 @pytest.mark.parametrize(
@@ -54,7 +74,10 @@ def test_however_it_is_saved(encoding, line_end):
         ("client.id=a\nschema.registry.ssl.truststore.location=x\ngroup.protocol=consumer", {"protocol": "PLAINTEXT"}),
         (f"{PLAIN}security.protocol=plaintext", {"protocol": "PLAINTEXT", "mechanism": None}),
         (f"{SSL}ssl.ca.location=probe", {"ca_file": None, "verify_hostname": True}),
-        (f"{SSL}ssl.truststore.location=Zoë.jks", {"ca_file": Path("Zoë.jks")}),
+        (f"{SSL}ssl.truststore.location=Zo\\u00eb.jks", {"ca_file": Path("Zoë.jks")}),
+        (f"{SSL}ssl.ca.location=Zoë.pem", {"ca_file": Path("Zoë.pem")}),
+        (f"{SSL}ssl.crl.location=Zoë.pem", {"crl_file": Path("Zoë.pem")}),
+        (f"{SSL}ssl.ca.location=probe\nssl.keystore.location=Zoë.p12", {"cert_file": Path("Zoë.p12")}),
         (f"{SSL}ssl.endpoint.identification.algorithm=", {"verify_hostname": False}),
         (f"{SSL}ssl.endpoint.identification.algorithm=HTTPS", {"verify_hostname": True}),
         (f"{SSL}ssl.enabled.protocols=TLSv1.3", {"min_version": "TLSv1.3"}),

@@ -21,7 +21,6 @@ from tidegate.config.files import DOCUMENT_BYTES_MAX, SECRET_BYTES_MAX, read_sec
         (b" hunter2 ", " hunter2 "),
         (b"hunter2\r", "hunter2"),
         (b"\xef\xbb\xbfhunter2\r\n", "hunter2"),
-        ("gehëim\r\n".encode("utf-16"), "gehëim"),
         ("gehëim".encode(), "gehëim"),
         (b"x" * SECRET_BYTES_MAX, "x" * SECRET_BYTES_MAX),
     ],
@@ -37,7 +36,11 @@ def test_trailing_newline_of_a_secret_is_removed(tmp_path: Path, content: bytes,
     [
         (b"", "is empty; it must hold a secret"),
         (b"\n", "is empty; it must hold a secret"),
-        (b"hunter2\xff", "must be UTF-8 text; the byte at offset 7 is not"),
+        (b"hunter2\xff", "must be UTF-8 text, but the byte at offset 7 is not; save the file as UTF-8"),
+        *(
+            ("hunter2".encode(encoding), "is UTF-16, or is not text; save the file as UTF-8")
+            for encoding in ("utf-16", "utf-16-le", "utf-16-be")
+        ),
         (b"x" * (SECRET_BYTES_MAX + 1), "must be at most 65536 bytes"),
     ],
 )

@@ -119,7 +119,6 @@ def test_the_brokers_are_the_applications(project, files, caplog):
         ({PROPERTIES: f"{SERVERS}=a\nspring.kafka.properties.bootstrap.servers=b"}, f"{PROPERTIES}:2"),
         ({PROPERTIES: f"{SERVERS}=a\nspring.cloud.stream.kafka.binder.brokers=b"}, f"{PROPERTIES}:1"),
         ({PROPERTIES: f"{SERVERS}=a\nspring.cloud.stream.binders.k.environment.{SERVERS}=b"}, f"{PROPERTIES}:2"),
-        ({PROPERTIES: f"\ufeff{ACTIVE}{SERVERS}=a\n{ON}local\n{SERVERS}=b"}, f"{PROPERTIES}:1"),
         ({YML: yaml("a") + "---\n" + yaml("b", "  config.activate.on-cloud-platform: kubernetes\n")}, f"{YML}:6"),
         ({YML: yaml("a", "  profiles: default\n") + "---\n" + yaml("b")}, f"{YML}:2"),
         ({PROPERTIES: "spring.kafka.properties.bootstrap.servers=b"}, f"{PROPERTIES}:1"),
@@ -399,10 +398,43 @@ def test_an_import_out_of_reach_is_a_warning(project, text, caplog):
     assert warning.startswith(f"{PROPERTIES}:2: imports settings that the sidecar cannot read")
 
 
-@pytest.mark.parametrize(("prefix", "password"), [("kafka.", "Zoë"), ("spring.kafka.properties.", "ZoÃ«")])
-def test_quarkus_reads_utf_8_and_spring_latin_1(project, prefix, password):
-    file = project({PROPERTIES: LOGIN.format(prefix, "a", "Zoë")})
-    assert load_cluster("h", file).security.sasl.password_file == Inline("", password)
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+@pytest.mark.parametrize(
+    ("text", "password"),
+    [
+        (LOGIN.format("kafka.", "a", "Zoë") + "quarkus.http.port=1", "Zoë"),
+        (LOGIN.format("spring.kafka.properties.", "a", "Zoë"), "ZoÃ«"),
+        (LOGIN.format("kafka.", "a", "Zo\\u00eb") + "# Zoë\ngreeting=Grüß Gott", "Zoë"),
+    ],
+)
+def test_quarkus_reads_utf_8_spring_latin_1_and_all_read_escapes(project, mark, text, password):
+    assert load_cluster("h", project({PROPERTIES: mark + text})).security.sasl.password_file == Inline("", password)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
+@pytest.mark.parametrize(("password", "line"), [("Zoë", 3), ("${secret}", 4)])
+def test_used_value_of_an_unknown_framework_must_be_ascii(encoding, password, line):
+    Path(PROPERTIES).write_text(LOGIN.format("kafka.", "a", password) + "secret=Zoë", encoding)
+    with pytest.raises(ConfigError, match=f"{PROPERTIES}:{line}: has a value that is not ASCII.* as an escape"):
+        load_cluster("h", PROPERTIES)
+
+
+def test_mark_of_notepad_does_not_hide_the_first_line_of_a_profile(project):
+    file = project({PROPERTIES: f"\ufeff{ACTIVE}{SERVERS}=a", "application-local.properties": f"\ufeff{SERVERS}=b"})
+    assert load_cluster(None, file).bootstrap_servers[0].host == "b"
+
+
+@pytest.mark.parametrize("name", ["application-local.yml", f"config/{YML}"])
+def test_other_file_of_the_application_in_utf_16_is_refused(project, name):
+    file = project({YML: yaml("a", LOCAL_YAML), name: ""})
+    Path(name).write_text(yaml("b"), "utf-16")
+    with pytest.raises(ConfigError, match=f"{name}: is UTF-16"):
+        load_cluster(None, file)
+
+
+def test_inactive_profile_in_utf_16_is_no_error(project):
+    Path("application-local.yml").write_text(yaml("b"), "utf-16")
+    assert load_cluster(None, project({YML: yaml("a")})).bootstrap_servers[0].host == "a"
 
 
 def test_a_variable_for_a_placeholder_is_no_misspelt_setting(project):

@@ -201,30 +201,26 @@ def test_text_keeps_its_tilde(home):
     assert (sasl.username, sasl.password_file) == ("~/a", home / "a")
 
 
-def test_existing_folder_is_kept_with_a_warning(home, caplog):
+def test_path_that_exists_in_a_folder_named_tilde_is_refused(home):
     Path("~/data").mkdir(parents=True)
-    (home / "data").mkdir()
-    assert parse_backend(f"{BACKEND}data_dir: ~/data", "f").data_dir == Path("~/data")
-    (warning,) = caplog.messages
-    assert warning.startswith("f:3: data_dir: exists in a folder named `~`")
+    with pytest.raises(ConfigError, match=r"f:3: data_dir: may mean the home folder.*`mv \./~ NAME`"):
+        parse_backend(f"{BACKEND}data_dir: ~/data", "f")
     assert parse_backend(f"{BACKEND}data_dir: ~/other", "f").data_dir == home / "other"
 
 
-def test_pattern_that_matches_is_kept(home, caplog):
+def test_pattern_in_a_folder_named_tilde_is_refused(home):
     Path("~").mkdir()
     Path("~/ca-1.pem").touch()
     Path("login.yaml").write_text("protocol: SSL\nssl:\n  ca_file: ~/ca-*.pem\n  crl_file: ~/crl.pem")
-    ssl = load_cluster("kafka", "login.yaml").security.ssl
-    assert (ssl.ca_file, ssl.crl_file) == (Path("~/ca-*.pem"), home / "crl.pem")
-    (warning,) = caplog.messages
-    assert warning.startswith("login.yaml:3: ssl.ca_file: exists in a folder named `~`")
+    with pytest.raises(ConfigError, match=r"^login\.yaml:3: ssl\.ca_file: may mean the home folder.*$"):
+        load_cluster("kafka", "login.yaml")
 
 
-def test_user_without_home_is_warned(home, monkeypatch, caplog):
+def test_tilde_is_refused_for_a_user_without_home(home, monkeypatch):
     monkeypatch.delenv("HOME")
     monkeypatch.setattr("os.getuid", lambda: 2**31 - 3)
-    assert parse_backend(f"{BACKEND}data_dir: ~/data", "f").data_dir == Path("~/data")
-    assert "has no home folder" in caplog.text
+    with pytest.raises(ConfigError, match=r"f:3: data_dir: .* has no home folder; write the path out"):
+        parse_backend(f"{BACKEND}data_dir: ~/data", "f")
 
 
 def test_reload_keeps_a_literal_tilde(home):

@@ -9,16 +9,16 @@ from tests.support import programs
 from tests.support.certificates import Authority
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import read_signing_key, read_token
-from tidegate.config.load import parse_sidecar
+from tidegate.config.load import load_any, load_backend, load_sidecar, parse_sidecar, read_command_config
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
+from tidegate.config.users import read_users
 
 CLUSTER = "cluster: {bootstrap_servers: 'h:9092', security: {protocol: SSL}}\n"
 FORMS = {
     "accent": lambda pem: f"# F\u0151tan\u00fas\u00edtv\u00e1ny\n{pem}".encode(),
     "latin-1": lambda pem: f"subject=Zo\u00eb\n{pem}".encode("latin-1"),
     "notepad": lambda pem: pem.replace("\n", " \r\n").encode("utf-8-sig"),
-    "powershell": lambda pem: pem.encode("utf-16"),
     "indented": lambda pem: f"\n{pem}".replace("\n", "\n    ").encode(),
     "one line": lambda pem: pem.replace("\n", "\\n").encode(),
     "der": lambda pem: ssl.PEM_cert_to_DER_cert(pem.replace("PRIVATE KEY", "CERTIFICATE")),
@@ -76,6 +76,30 @@ def test_a_token_is_trimmed_and_a_signing_key_is_not(tmp_path, text, key):
     file = tmp_path / "secret"
     file.write_bytes(text.encode())
     assert (read_token(file), read_signing_key(file)) == ("t", key)
+
+
+@pytest.mark.parametrize("read", [load_sidecar, load_any, read_command_config])
+def test_yaml_with_the_mark_of_notepad_means_the_same(read, tmp_path):
+    file = tmp_path / "f"
+    file.write_text(CLUSTER, "utf-8")
+    expected = read(file)
+    file.write_text(CLUSTER, "utf-8-sig")
+    assert read(file) == expected
+
+
+@pytest.mark.parametrize(
+    "read", [load_sidecar, load_backend, load_any, read_command_config, read_token, read_signing_key, read_users]
+)
+def test_utf_16_is_refused(read, tmp_path):
+    (tmp_path / "f").write_text(CLUSTER, "utf-16")
+    with pytest.raises(ConfigError, match="save the file as UTF-8"):
+        read(tmp_path / "f")
+
+
+def test_certificate_in_utf_16_is_refused(files, tmp_path):
+    (tmp_path / "ca").write_text(files["ca_file"].read_text(), "utf-16")
+    with pytest.raises(ConfigError, match="save the file as UTF-8"):
+        client_context(Ssl(ca_file=tmp_path / "ca"))
 
 
 @pytest.mark.parametrize("form", FORMS)

@@ -20,6 +20,11 @@ def test_users_file(tmp_path: Path) -> None:
     assert read_users(path) == {"ann": "one two", "bob": "a:b"}
 
 
+def test_only_line_ends_divide_the_file(tmp_path: Path) -> None:
+    path = written(tmp_path, "ann:a\fb:c\r\nbob:d\reve:e\n")
+    assert read_users(path) == {"ann": "a\fb:c", "bob": "d", "eve": "e"}
+
+
 @pytest.mark.parametrize(
     ("text", "fault"),
     [

@@ -73,11 +73,17 @@ def test_each_mechanism(properties, expected, caplog):
     assert caplog.messages == []
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 def test_file_as_editors_save_it(encoding, line_end):
     text = f"// Zoë's login\n{LOGIN}".replace("hunter2", r"größe\"//\\").replace("\n", line_end)
     assert read(PLAIN, text, encoding).sasl.password_file == Inline("", 'größe"//\\')
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_password_that_is_not_utf_8_is_refused(encoding):
+    with pytest.raises(ConfigError, match=r"login\.conf.* as UTF-8"):
+        read(PLAIN, LOGIN.replace("hunter2", "größe"), encoding)
 
 
 @pytest.mark.parametrize("name", ["=login.conf", '"login.conf"', "file:login.conf", "file://${user.dir}/%6Cogin.conf"])
