@@ -1,9 +1,8 @@
 """Defines the checks for each kind of metadata write. A check is a request that asks a broker for the written object,
 together with a function that decides from the response whether the broker has the write.
 
-`WRITES` has a row for each kind of write, which builds the checks from the write's request and response. An object may
-have looked the same in an older state, so a check is weaker evidence than a broker's metadata offset
-(docs/reference/edge-cases.md).
+`WRITES` has a row for each kind of write, which builds the checks from the write's request and response. An older
+object of the same name may pass a check too. `older_objects` decides when that is ruled out.
 
 This module knows nothing of connections, principals or time. `sidecar.core.routing.writes.broker_checks` sends the
 checks.
@@ -92,7 +91,7 @@ _Checks = Iterator[Check]
 _InEffect = Callable[[Body], FurtherChecks]
 
 _NO_ID: Final = bytes(16)
-_REFUSALS: Final = frozenset(
+REFUSALS: Final = frozenset(
     {
         ErrorCode.TOPIC_AUTHORIZATION_FAILED,
         ErrorCode.GROUP_AUTHORIZATION_FAILED,
@@ -102,7 +101,7 @@ _REFUSALS: Final = frozenset(
 _TOO_EARLY: Final = frozenset({ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE})
 
 
-def _was_written(result: Body, *also: int) -> bool:
+def was_written(result: Body, *also: int) -> bool:
     """Returns whether one item of a write, such as one topic, succeeded according to its error code. The codes in
     ``also`` count as success too.
 
@@ -121,7 +120,7 @@ def _result_of_error(result: Body) -> CheckResult | None:
     if not (code := result["error_code"]):
         return None
     return (
-        CheckResult.REFUSED if code in _REFUSALS else CheckResult.NOT_YET if code in _TOO_EARLY else CheckResult.UNKNOWN
+        CheckResult.REFUSED if code in REFUSALS else CheckResult.NOT_YET if code in _TOO_EARLY else CheckResult.UNKNOWN
     )
 
 
@@ -166,7 +165,7 @@ def _free_name_checks(metadata: Body) -> FurtherChecks:
 
     def judge(response: Body) -> CheckResult:
         codes = {topic["error_code"] for topic in response["topics"]}
-        return CheckResult.REFUSED if codes & _REFUSALS else _shown_if(ErrorCode.TOPIC_ALREADY_EXISTS not in codes)
+        return CheckResult.REFUSED if codes & REFUSALS else _shown_if(ErrorCode.TOPIC_ALREADY_EXISTS not in codes)
 
     def checks(broker: Broker, has_position: bool) -> list[Describe]:
         assignments = [{"broker_ids": [broker.node_id] * 2}]
@@ -207,7 +206,7 @@ def _has_partitions(result: Body, count: int, topic: Body, *, is_extended: bool 
     # Only new partitions must have a leader, because an older partition may have lost its leader long ago. After
     # CreatePartitions, only the last partition is known to be new.
     first_new = count - 1 if is_extended else 0
-    new = [each for each in topic["partitions"] if _was_written(result) and each["partition_index"] >= first_new]
+    new = [each for each in topic["partitions"] if was_written(result) and each["partition_index"] >= first_new]
     is_complete = len(topic["partitions"]) >= count and all(each["leader_id"] >= 0 for each in new)
     return _result_of_error(topic) or _shown_if(is_complete and not _has_different_id(result, topic))
 
@@ -216,15 +215,15 @@ def _created_topics(request: Body, response: Body) -> _Checks:
     counts = {topic["name"]: max(topic["num_partitions"], len(topic["assignments"])) for topic in request["topics"]}
     judges = {}
     for result in response["topics"]:
-        if _was_written(result, ErrorCode.TOPIC_ALREADY_EXISTS):
-            count = counts.get(result["name"], 1) if _was_written(result) else 1
+        if was_written(result, ErrorCode.TOPIC_ALREADY_EXISTS):
+            count = counts.get(result["name"], 1) if was_written(result) else 1
             judges[result["name"]] = partial(_has_partitions, result, max(count, 1))
     return _topics(judges)
 
 
 def _created_partitions(request: Body, response: Body) -> _Checks:
     counts = {topic["name"]: topic["count"] for topic in request["topics"]}
-    results = [each for each in response["results"] if _was_written(each, ErrorCode.INVALID_PARTITIONS)]
+    results = [each for each in response["results"] if was_written(each, ErrorCode.INVALID_PARTITIONS)]
     is_extended = partial(_has_partitions, is_extended=True)
     return _topics({each["name"]: partial(is_extended, each, counts.get(each["name"], 1)) for each in results})
 
@@ -235,7 +234,7 @@ def _deleted_topics(request: Body, response: Body) -> _Checks:
             return CheckResult.SHOWN
         return _result_of_error(topic) or _shown_if(_has_different_id(result, topic))
 
-    results = [each for each in response["responses"] if _was_written(each, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)]
+    results = [each for each in response["responses"] if was_written(each, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)]
     return _topics({each["name"]: partial(is_gone, each) for each in results if each["name"]}, _free_name_checks)
 
 
@@ -264,7 +263,7 @@ def _elections(request: Body, response: Body) -> _Checks:
     return _partitions(
         {
             topic["topic"]: {
-                each["partition_id"]: is_elected for each in topic["partition_result"] if _was_written(each)
+                each["partition_id"]: is_elected for each in topic["partition_result"] if was_written(each)
             }
             for topic in response["replica_election_results"]
         }
@@ -285,7 +284,7 @@ def _reassignments(request: Body, response: Body) -> _Checks:
         {
             topic["name"]: {
                 each["partition_index"]: partial(is_assigned, targets.get((topic["name"], each["partition_index"])))
-                for each in filter(_was_written, topic["partitions"])
+                for each in filter(was_written, topic["partitions"])
             }
             for topic in response["responses"]
         }
@@ -307,7 +306,7 @@ _SET, _DELETE, _APPEND, _SUBTRACT = range(4)
 
 
 def _configs(request: Body, response: Body, *, replaces_all: bool) -> _Checks:
-    written = {(each["resource_type"], each["resource_name"]) for each in filter(_was_written, response["responses"])}
+    written = {(each["resource_type"], each["resource_name"]) for each in filter(was_written, response["responses"])}
     for resource in request["resources"]:
         kind, name = resource["resource_type"], resource["resource_name"]
         # A broker sets its own log levels before it responds.
@@ -379,7 +378,7 @@ def _quotas(request: Body, response: Body) -> _Checks:
             all(values.get(change["key"]) == (None if change["remove"] else change["value"]) for change in changes)
         )
 
-    written = {entity(entry) for entry in filter(_was_written, response["entries"])}
+    written = {entity(entry) for entry in filter(was_written, response["entries"])}
     for entry in request["entries"]:
         if entity(entry) in written:
             # Match type 0 is an exact name, 1 the default entity.
@@ -412,10 +411,15 @@ Each login needs a new connection to every broker.
 """
 
 
+def acl_filter(acl: Body) -> Body:
+    """Returns the DescribeAcls request that matches exactly this ACL of a CreateAcls request."""
+    return {name: acl[its] for name, its in _ACL_FIELDS.items() if its in acl}
+
+
 def _created_acls(request: Body, response: Body) -> _Checks:
     for acl, result in zip(request["creations"], response["results"], strict=False):
-        if _was_written(result):
-            wanted = {name: acl[its] for name, its in _ACL_FIELDS.items() if its in acl}
+        if was_written(result):
+            wanted = acl_filter(acl)
             yield Describe(
                 ApiKey.DESCRIBE_ACLS, wanted, lambda shown: _result_of_error(shown) or _shown_if(shown["resources"])
             )
@@ -423,7 +427,7 @@ def _created_acls(request: Body, response: Body) -> _Checks:
 
 def _deleted_acls(request: Body, response: Body) -> _Checks:
     for acls, result in zip(request["filters"], response["filter_results"], strict=False):
-        if _was_written(result):
+        if was_written(result):
             gone = {name: acls[name] for name in _ACL_FIELDS if name in acls}
             yield Describe(
                 ApiKey.DESCRIBE_ACLS, gone, lambda shown: _result_of_error(shown) or _shown_if(not shown["resources"])
@@ -431,7 +435,7 @@ def _deleted_acls(request: Body, response: Body) -> _Checks:
 
 
 def _credentials(request: Body, response: Body) -> _Checks:
-    users = dict.fromkeys(result["user"] for result in filter(_was_written, response["results"]))
+    users = dict.fromkeys(result["user"] for result in filter(was_written, response["results"]))
     changes = [change for change in (*request["deletions"], *request["upsertions"]) if change["name"] in users]
 
     def judge(shown: Body) -> CheckResult:
@@ -469,7 +473,7 @@ def _token(request: Body, response: Body) -> _Checks:
 
 
 def _features(request: Body, response: Body) -> _Checks:
-    failed = {result["feature"] for result in response.get("results", ()) if not _was_written(result)}
+    failed = {result["feature"] for result in response.get("results", ()) if not was_written(result)}
     updates = [update for update in request["feature_updates"] if update["feature"] not in failed]
 
     def judge(shown: Body) -> CheckResult:
@@ -478,12 +482,12 @@ def _features(request: Body, response: Body) -> _Checks:
             all(levels.get(update["feature"], 0) == max(update["max_version_level"], 0) for update in updates)
         )
 
-    if _was_written(response):
+    if was_written(response):
         yield Describe(ApiKey.API_VERSIONS, {"client_software_name": "tidegate", "client_software_version": "0"}, judge)
 
 
 def _never_shown(request: Body, response: Body) -> _Checks:
-    if _was_written(response):
+    if was_written(response):
         yield None
 
 

@@ -17,6 +17,7 @@ from tidegate.codec.headers import request_body_offset, response_body_offset
 from tidegate.codec.pausing import Pausing
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table, response_table
+from tidegate.sidecar.core.cluster.checks.older_objects import RULES, Records, Subject
 from tidegate.sidecar.core.cluster.checks.write_checks import (
     WRITES,
     BeginLogin,
@@ -45,6 +46,12 @@ IN_FLIGHT_MAX: Final = 20
 
 The number is limited because the checks share a connection with the probes.
 """
+DESCRIBERS_MAX: Final = 3
+"""How many brokers at a time get a Metadata request whose response may describe the written topics.
+
+Decoding a response from every broker would take time in proportion to brokers times partitions. The first response is
+enough to build the ListOffsets checks for all other brokers.
+"""
 CHECKS_MAX: Final = 200
 _REQUEST_BYTES_MAX: Final = 131_072
 _RESPONSE_BYTES_MAX: Final = 2_097_152
@@ -65,13 +72,16 @@ class CheckReader:
 
     Attributes:
         checks: the checks. An entry of None stands for a part of the write that cannot be checked.
-        shows_effect: a broker that passes the checks has also applied the write.
+        shows_effect: a broker that passes the checks has also applied the write, unless an older object has passed.
+        records: the records that the write has added to the metadata log. The decoding fills this dict in place.
     """
 
     def __init__(self, request: Request, response: bytes) -> None:
+        self.api_key = request.api_key
         self.checks: list[Check] = [None]
         self.shows_effect = False
-        self._reading: Pausing[tuple[list[Check], bool]] | None = _read_checks(request, response)
+        self.records: dict[Subject, int] = {}
+        self._reading: Pausing[tuple[list[Check], bool, Records]] | None = _read_checks(request, response)
 
     @property
     def describes_topics(self) -> bool:
@@ -87,16 +97,17 @@ class CheckReader:
             try:
                 next(self._reading)
             except StopIteration as done:
-                self.checks, self.shows_effect = done.value
+                self.checks, self.shows_effect, records = done.value
+                self.records.update(records)
                 self._reading = None
         return self._reading is None
 
 
-def _read_checks(request: Request, payload: bytes) -> Pausing[tuple[list[Check], bool]]:
+def _read_checks(request: Request, payload: bytes) -> Pausing[tuple[list[Check], bool, Records]]:
     key = request.api_key
     version = request.api_version
     if len(request.payload) > _REQUEST_BYTES_MAX or len(payload) > _RESPONSE_BYTES_MAX:
-        return [None], False
+        return [None], False, {}
     try:
         start = request_body_offset(request.payload)
         written, _ = yield from read_piecewise(request.payload, start, request_table(key), version)
@@ -104,12 +115,13 @@ def _read_checks(request: Request, payload: bytes) -> Pausing[tuple[list[Check],
         response, _ = yield from read_piecewise(payload, start, response_table(key), version)
     except CodecError:
         # The broker may support an API version that the sidecar cannot decode.
-        return [None], False
+        return [None], False, {}
     row = WRITES[key]
     checks = list(islice(row.checks(written, response), CHECKS_MAX + 1))
     if len(checks) > CHECKS_MAX:
         checks[-1] = None
-    return checks, not checks or (row.shows_effect is not None and row.shows_effect(written))
+    shows_effect = not checks or (row.shows_effect is not None and row.shows_effect(written))
+    return checks, shows_effect, RULES[key].records(written, response) if key in RULES else {}
 
 
 class CheckRequests:
@@ -168,6 +180,7 @@ class BrokerVerifier:
         on_result: called when ``result`` has been set.
         in_effect: also send the follow-up checks (`Describe.in_effect`), which confirm that the broker has applied the
             write.
+        at_once: how many checks the first batch has.
 
     Attributes:
         result: `SHOWN` if the broker has passed all checks, or `UNKNOWN` if some checks were impossible. None until
@@ -188,6 +201,7 @@ class BrokerVerifier:
         on_result: Callable[["BrokerVerifier"], None] = lambda _: None,
         *,
         in_effect: bool = True,
+        at_once: int = 1,
     ) -> None:
         self.node_id = broker.node_id
         self.incarnation = broker.incarnation
@@ -203,7 +217,7 @@ class BrokerVerifier:
         self._in_effect = in_effect
         self._as_client = False
         self._worst = CheckResult.SHOWN
-        self._at_once = 1
+        self._at_once = at_once
         # For each check of the batch, the worst result so far of that check and its follow-up checks.
         self._batch: list[CheckResult] = []
         self._unanswered = 0

@@ -7,11 +7,11 @@ A write is *confirmed* at a broker (identifiers say "proven") once either method
 for a write are not stored here. They wait in the purgatory, with the `Write` as their key.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, Self
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.write_checks import WRITES, CheckResult
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -20,7 +20,14 @@ from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS, deleted_topics
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, awaited_at
-from tidegate.sidecar.core.routing.writes.broker_checks import IN_FLIGHT_MAX, BrokerVerifier, CheckReader, CheckRequests
+from tidegate.sidecar.core.routing.writes.broker_checks import (
+    DESCRIBERS_MAX,
+    IN_FLIGHT_MAX,
+    BrokerVerifier,
+    CheckReader,
+    CheckRequests,
+)
+from tidegate.sidecar.core.routing.writes.sent_writes import SentWrite, rule_of
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Session
@@ -28,17 +35,6 @@ from tidegate.sidecar.core.sessions.session import Session
 NAMES_MAX: Final = 10_000
 """If a write changes more resource names and name prefixes than this, the sidecar treats the write as changing every
 resource.
-"""
-_CHECKED_REQUEST_BYTES_MAX: Final = 8192
-"""The size of the largest write request for which checks are sent.
-
-Checking a larger write would take as long as waiting for the next record of the metadata log.
-"""
-DESCRIBERS_MAX: Final = 3
-"""How many brokers at a time get a Metadata request for newly created topics.
-
-Decoding a response from every broker would take time in proportion to brokers times partitions. The first response is
-enough to build the ListOffsets checks for all other brokers.
 """
 DESCRIBERS_PAUSE_MS: Final = 50
 """How long to wait for a Metadata response that includes the new topics, before `DESCRIBERS_MAX` more brokers are
@@ -61,6 +57,7 @@ class Write(DelayedOperation):
         delays_metadata: False for auto-created topics, whose Metadata responses wait only for the partition leaders.
         is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
         needs_effect: a broker has to apply the write. If False, it is enough that the write is visible at the broker.
+        topics_existed: the write is a CreateTopics whose topics all existed already.
         session_name: the writer's session; None if there is no single writer.
         received: the sequence number of the event in which the sidecar learned of the write.
         acknowledged: the sequence number of the event in which the write became pending; `NEVER` until then.
@@ -68,6 +65,9 @@ class Write(DelayedOperation):
             `locate` sets the offset.
         head: the head of the metadata log from which `resolve` took the offset; otherwise None.
         checks: the requests that can confirm the write sooner than ``bound`` can; None if there are none.
+        sent: what the sidecar has learned while the write was on its way; None if it has forgotten that.
+        checks_count_at: takes this write and some brokers, and returns the brokers at which ``checks`` count.
+        withholds_checks: the checks did not count at some broker when `send_checks` was last called.
         found: has an entry for each broker that a `WriteSearch` has finished with. The value is True if a check has
             confirmed the write at that broker.
         session: the session whose reads wait until a broker has applied the write; see `tell_session`.
@@ -87,13 +87,16 @@ class Write(DelayedOperation):
         self.is_access = False
         self.needs_effect = needs_effect
         self._has_failed = has_failed
-        self._topics_existed = False
+        self.topics_existed = False
         self.session_name: str | None = None
         self.received = self._purgatory.turn.seq
         self.acknowledged = NEVER
         self.bound = Bound()
         self.head: Head | None = None
         self.checks: CheckReader | None = None
+        self.sent: SentWrite | None = None
+        self.checks_count_at: Callable[[Write, list[Broker]], list[Broker]] = lambda write, brokers: []
+        self.withholds_checks = False
         self.found: dict[NodeId, bool] = {}
         self.session: Session | None = None
         self._writer: ClientConnection | None = None
@@ -124,10 +127,10 @@ class Write(DelayedOperation):
         write.is_access = request.session_effect is SessionEffect.HEAD_EFFECTIVE
         write.session_name = exchange.connection.session_name
         write._writer = exchange.connection
-        write._topics_existed = request.api_key == ApiKey.CREATE_TOPICS and outcome is WriteOutcome.ALREADY_SO
+        write.topics_existed = request.api_key == ApiKey.CREATE_TOPICS and outcome is WriteOutcome.ALREADY_SO
         if deletes:
             write.deleted = deleted_topics(response, request.api_version)
-        if WRITES[request.api_key].shows_effect is not None and len(request.payload) <= _CHECKED_REQUEST_BYTES_MAX:
+        if rule_of(request) is not None:
             write.checks = CheckReader(request, response)
         return write
 
@@ -163,10 +166,12 @@ class Write(DelayedOperation):
         brokers in ``behind`` reaches the write's offset.
 
         While the offset is unknown, the operation is woken by the next head of the metadata log instead. The brokers
-        are probed less often if only a later record of the log can confirm the write.
+        are probed less often if only a later record of the log can confirm the write. A later log head may make the
+        checks count, so it also wakes the operation if checks were withheld.
         """
         awaits_later_record = self.needs_effect and (self.checks is None or all(map(self.bound.is_shown_by, behind)))
-        return awaited_at(self.bound, behind, is_relaxed=awaits_later_record)
+        awaited = awaited_at(self.bound, behind, is_relaxed=awaits_later_record)
+        return awaited._replace(next_head=True) if self.withholds_checks else awaited
 
     def is_presumed_at(self, broker: Broker) -> bool:
         """Returns whether the sidecar assumes that a broker has applied the write, although it cannot confirm that.
@@ -203,10 +208,12 @@ class Write(DelayedOperation):
         False while the write is not visible at any broker. Then no broker could return a recent enough list, and the
         write is unconfirmed anyway.
         """
+        return self.lacks_list_at(self.bound.visible)
+
+    def lacks_list_at(self, offset: Offset) -> bool:
+        """Returns whether the sidecar's list of brokers is possibly older than ``offset``, which includes the write."""
         cluster = self._purgatory.cluster
-        if self.bound.head_promised or cluster.has_no_offsets:
-            return False
-        return cluster.lists.is_due(self.bound.visible, cluster.view)
+        return not (self.bound.head_promised or cluster.has_no_offsets) and cluster.lists.is_due(offset, cluster.view)
 
     def request_list(self) -> float:
         """Requests a new list of the cluster's brokers if the sidecar's list is possibly older than the write.
@@ -218,6 +225,11 @@ class Write(DelayedOperation):
         """
         cluster = self._purgatory.cluster
         return cluster.lists.request(self.bound.visible, cluster.view) if self.lacks_list else NEVER_MS
+
+    @property
+    def was_awaited(self) -> bool:
+        """Whether `prove` has been called, for example because a request depended on the write."""
+        return self.deadline_ms > 0
 
     @property
     def not_found(self) -> list[NodeId]:
@@ -267,7 +279,7 @@ class Write(DelayedOperation):
             if self.bound.head_promised:
                 self.bound.resolve_confirmed_head(head)
                 self.head = None if self.bound.head_promised else head
-                if self.head is not None and self._topics_existed:
+                if self.head is not None and self.topics_existed:
                     self._lower_by_one_record()
 
     def _lower_by_one_record(self) -> None:
@@ -332,28 +344,36 @@ class Write(DelayedOperation):
     # Checks
 
     def send_checks(self, waiter: DelayedOperation, brokers: Sequence[Broker]) -> float | None:
-        """Sends the checks that are due to the given brokers, but only to those that have reached the write's offset.
-        ``waiter`` is woken when the responses arrive.
+        """Sends the checks that are due to the given brokers, but only to those that have reached the write's offset,
+        and at which the checks count. ``waiter`` is woken when the responses arrive.
 
         Returns:
             The time at which to call this method again. None means that a large request or response is still being
             decoded to build the checks.
         """
         reader = self.checks
+        self.withholds_checks = False
         showing = [broker for broker in brokers if broker.visible >= self.bound.visible]
         if reader is None or self.bound.head_promised or not showing:
             return NEVER_MS
         if not reader.decode_next_part():
             return None
+        if not reader.shows_effect or len(reader.checks) > IN_FLIGHT_MAX:
+            return NEVER_MS
+        # An older object that was ruled out at a broker stays ruled out.
+        unchecked = [broker for broker in showing if self._verifier_of(broker) is None]
+        valid = {broker.node_id for broker in self.checks_count_at(self, unchecked)} if unchecked else set()
+        self.withholds_checks = len(valid) < len(unchecked)
         retry_ms = NEVER_MS
         now_ms = self._purgatory.turn.now_ms
         described = next((each for each in self._describers if each.further is not None), None)
         # A write that timed out may be committed at a higher offset than the one that the sidecar has taken for it. So
         # each broker gets its own Metadata request for the topics.
         shares_description = reader.describes_topics and not self._has_failed
-        for broker in showing if reader.shows_effect and len(reader.checks) <= IN_FLIGHT_MAX else ():
-            verifier = self._verifiers.get(broker.node_id)
-            if verifier is None or verifier.incarnation != broker.incarnation:
+        for broker in showing:
+            if (verifier := self._verifier_of(broker)) is None:
+                if broker.node_id not in valid:
+                    continue
                 if described is None and now_ms < self._next_describer_ms:
                     retry_ms = min(retry_ms, self._next_describer_ms)
                     continue
@@ -367,6 +387,10 @@ class Write(DelayedOperation):
                     self._add_describer(verifier)
             retry_ms = min(retry_ms, verifier.ask() if verifier.retry_ms <= now_ms else verifier.retry_ms)
         return retry_ms
+
+    def _verifier_of(self, broker: Broker) -> BrokerVerifier | None:
+        verifier = self._verifiers.get(broker.node_id)
+        return verifier if verifier is not None and verifier.incarnation == broker.incarnation else None
 
     def _add_describer(self, verifier: BrokerVerifier) -> None:
         self._describers.append(verifier)

@@ -167,7 +167,8 @@ class WriteSearch(DelayedOperation):
         blind_until_ms = self.since_ms + min(UNCHECKED_WAIT_MS_MAX, timeout_ms / 3)
         if not is_proven and turn.now_ms < blind_until_ms:
             return blind_until_ms
-        self._write.found[node_id] = is_proven
+        # A write that changed nothing has no checks. It need not wait, but nothing has confirmed it either.
+        self._write.found[node_id] = is_proven and bool(self._checks.checks)
         if check.was_late:
             self.late_ms = turn.now_ms - self.since_ms
         if turn.now_ms <= self.since_ms + timeout_ms / 2:

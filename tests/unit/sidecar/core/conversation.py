@@ -8,6 +8,7 @@ import logging
 from tidegate.codec import decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
@@ -80,12 +81,23 @@ from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.messages.requests import read_request
 from tidegate.sidecar.core.routing.reads.channels import REOPEN_MS
 from tidegate.sidecar.core.routing.settings import GateSettings
+from tidegate.sidecar.core.routing.writes.absence import AbsenceLookup
 from tidegate.sidecar.core.sessions import apis
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sidecar import Sidecar
 
 CLUSTER = "the-cluster"
 PROBE_SETTINGS = ProbeSettings(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=5000)
+_ABSENT = {
+    ApiKey.METADATA: {"topics": [{"error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}]},
+    ApiKey.DESCRIBE_ACLS: {},
+    ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS: {"results": [{"error_code": ErrorCode.RESOURCE_NOT_FOUND}]},
+}
+_PRESENT = {
+    ApiKey.METADATA: {"topics": [{}]},
+    ApiKey.DESCRIBE_ACLS: {"resources": [{}]},
+    ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS: {"results": [{"user": "alice", "credential_infos": [{"mechanism": 1}]}]},
+}
 
 
 def address(node_id: int, *, port: int = 9092) -> Address:
@@ -278,7 +290,9 @@ class Conversation:
 
     def answers(self, node_id: int, answer) -> list[str]:
         """A broker answers the oldest check that it was sent: with the fields of a response, or not at all."""
-        question = next(each for each in self.questions if each.node_id == node_id)
+        return self._answer(next(each for each in self.questions if each.node_id == node_id), answer)
+
+    def _answer(self, question: AskBroker, answer) -> list[str]:
         self.questions.remove(question)
         if isinstance(answer, dict):
             key = question.check.api_key
@@ -331,6 +345,7 @@ class Conversation:
         api_version: int = 1,
         state: ConsistencyState | None = None,
         names: Names = EVERYTHING,
+        client_id: str | None = None,
     ) -> list[str]:
         """A client sends a gated read or a write; its exchange is then the last of `last`."""
         traits = apis.TRAITS[api_key]
@@ -348,6 +363,8 @@ class Conversation:
             state=state,
             names=names,
         )
+        if client_id is not None:
+            request.client_id = client_id
         if self.fast and (route := self.core.fast_path.route_of_request(client, request, self.now_ms)):
             exchange = self.core.fast_path.sent(route, request, 0, self.now_ms)
             lines = [_describe(Send(exchange, route.channel, exchange.is_read_only))]
@@ -380,17 +397,34 @@ class Conversation:
         self.delivered(exchange.connection)
         return lines
 
-    def write(self, client: ClientConnection, api_key: ApiKey, request, response, *, client_id: str = "") -> list[str]:
-        """A client sends a write with this body, and its broker responds with that one."""
+    def write(
+        self, client: ClientConnection, api_key: ApiKey, request, response, *, client_id: str = "", is_new: bool = True
+    ) -> list[str]:
+        """A client sends a write with this body, and its broker responds with that one.
+
+        Args:
+            is_new: if the core asks while the write is on its way, the brokers lack the written objects.
+        """
+        asked_before = len(self.questions)
         version = known_versions(api_key)[-1]
         header = encode_request_header(
             RequestHeader(api_key=api_key, api_version=version, correlation_id=0, client_id="")
         )
         payload = header + encode_request(api_key, version, request)
-        self.request(client, api_key, payload=payload, api_version=version, names=finish(read_request(payload)).names)
-        self.last[-1].request.client_id = client_id
+        names = finish(read_request(payload)).names
+        self.request(client, api_key, payload=payload, api_version=version, names=names, client_id=client_id)
         self.last[-1].request.validate_only = request.get("validate_only", False)
+        self._answer_lookups(asked_before, is_new=is_new)
         return self.respond(self.last[-1], payload=response_of(api_key, version, response))
+
+    def _answer_lookups(self, asked_before: int, *, is_new: bool) -> None:
+        if self.core.gate.purgatory.of_kind(AbsenceLookup):
+            self.settle()
+            for node_id in list(self.probes):
+                self.probed(node_id, self.core.cluster.view.brokers[NodeId(node_id)].visible)
+        while len(self.questions) > asked_before:
+            question = self.questions[asked_before]
+            self._answer(question, (_ABSENT if is_new else _PRESENT)[question.check.api_key])
 
     def uses(self, client: ClientConnection, api_key: ApiKey, names: Names = EVERYTHING) -> list[str] | None:
         """A client sends a request that is not gated; None: it is forwarded at once."""

@@ -12,6 +12,7 @@ from tests.unit.sidecar.core.conversation import Conversation, quorum, response_
 from tests.unit.sidecar.core.routing.starts import config_of
 from tidegate.codec import encode_request
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.actions import CloseChannel, ListBrokers, LogMessage, OpenChannel, Probe, ProbeHead
@@ -154,8 +155,8 @@ class Replay:
         header = encode_request_header(RequestHeader(api_key=key, api_version=version, correlation_id=0, client_id=""))
         payload = header + encode_request(key, version, {"topics": [{"name": topic}]})
         self._topic = topic
-        self._talk.request(self._clients[name], key, payload=payload, api_version=version, names=topics(topic))
-        self._talk.last[-1].request.client_id = name
+        client = self._clients[name]
+        self._talk.request(client, key, payload=payload, api_version=version, names=topics(topic), client_id=name)
 
     @sentence(r"(\w) sends OffsetCommit for (\w+)")
     def _commit(self, name, topic):
@@ -217,6 +218,10 @@ class Replay:
     @sentence(r"broker (\d+) lists (\w+), with leader (\d+)")
     def _describe_topic(self, node_id, topic, leader_id):
         self._talk.answers(node_id, {"topics": [{"name": topic, "partitions": [{"leader_id": leader_id}]}]})
+
+    @sentence(r"broker (\d+) does not know (\w+)")
+    def _lack_topic(self, node_id, topic):
+        self._talk.answers(node_id, {"topics": [{"name": topic, "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}]})
 
     @sentence(r"broker (\d+) has the log of (\w+)")
     def _list_offsets(self, node_id, topic):

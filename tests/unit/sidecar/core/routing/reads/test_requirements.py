@@ -7,7 +7,7 @@ import pytest
 from tests.unit.sidecar.core.conversation import CLUSTER, quorum, topics
 from tests.unit.sidecar.core.routing.reads.scene import LATER, Scene
 from tests.unit.sidecar.core.routing.reads.steps import sends
-from tests.unit.sidecar.core.routing.writes.steps import conversation, writes
+from tests.unit.sidecar.core.routing.writes.steps import conversation, creates, writes
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER
@@ -244,7 +244,7 @@ def test_what_a_read_requires_without_the_writes_of_others_is_kept_apart_while_t
     talk = conversation(Barrier.ON_USE)
     requirements, reader = talk.core.gate.requirements, talk.client(2, identity=None)
     talk.respond(sends(talk, talk.client(1), ApiKey.FIND_COORDINATOR))
-    writes(talk, talk.client(2, session="writer"))
+    creates(talk, talk.client(2, session="writer"))
     talk.request(reader, ApiKey.METADATA)
     read = talk.last[-1]
     talk.shows(1, 10)

@@ -83,9 +83,9 @@ def wait_until(talk, now_ms):
     return talk.wait(now_ms - talk.now_ms)
 
 
-def writes(talk: Conversation, client: ClientConnection) -> list[str]:
+def writes(talk: Conversation, client: ClientConnection, name: str = "orders") -> list[str]:
     """A client creates a topic, and its broker responds."""
-    return talk.write(client, CREATE, {"topics": [{"name": "orders"}]}, {"topics": [{"name": "orders"}]})
+    return talk.write(client, CREATE, {"topics": [{"name": name}]}, {"topics": [{"name": name}]})
 
 
 def shows_topic(talk: Conversation, node_id: int) -> list[str]:

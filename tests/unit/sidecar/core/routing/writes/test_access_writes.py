@@ -66,7 +66,7 @@ def test_a_few_in_a_row_are_checked_and_of_more_none(count, asked):
 
 def test_a_long_response_is_read_in_pieces_before_the_check():
     talk = patient(Barrier.ON_USE, brokers=1)
-    talk.write(talk.client(1), ACLS, ACL, {"results": [{"error_message": "x" * 10_000}]})
+    talk.write(talk.client(1), ACLS, ACL, {"results": [{"error_message": "x" * 10_000}] * 2})
     talk.head(quorum(11))
     assert (talk.shows(1, 11), talk.settle()) == ([], ASKED)
 

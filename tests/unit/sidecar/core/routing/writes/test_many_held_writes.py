@@ -62,10 +62,10 @@ def test_no_event_costs_more_because_many_are_held(event: Callable[[Conversation
 
 def test_few_writes_prove_effect_at_a_time() -> None:
     talk = conversation(Barrier.EFFECTIVE)
-    for _ in range(20):
-        writes(talk, talk.client(1))
-    heads(talk, 30)
-    asked = talk.shows(1, 30) + talk.settle() + talk.shows(2, 30) + talk.settle()
+    for name in ("orders", *(f"other-{number}" for number in range(19))):
+        writes(talk, talk.client(1), name)
+    heads(talk, 50)
+    asked = talk.shows(1, 50) + talk.settle() + talk.shows(2, 50) + talk.settle()
     assert asked == ["ask 1: Metadata"] * ASKING_MAX + ["ask 2: Metadata"] * ASKING_MAX
     shows_topic(talk, 1)
     shows_topic(talk, 2)

@@ -83,7 +83,7 @@ def test_a_write_with_too_many_names_delays_every_use(monkeypatch, pattern, coun
 
 @pytest.mark.parametrize(("size", "asked"), [(32_768, ["ask 2: Metadata"]), (32_769, [])])
 def test_a_long_write_is_read_in_pieces_and_a_longer_one_waits_for_the_next_record(size, asked):
-    created = {"topics": [{"name": "orders", "error_message": "x" * 10_000}]}
+    created = {"topics": [{"name": "orders", "error_message": "x" * 10_000}] * 2}
 
     def creates(talk, client):
         request = payload_of(CREATE, 7, created)
@@ -126,7 +126,8 @@ def test_a_check_does_not_count_for_the_next_process_of_its_broker():
     talk = proven_at_broker_2()
     talk.down(2)
     talk.up(2, at=11)
-    assert talk.uses(talk.client(2), PRODUCE, ORDERS) == ["ask 2: Metadata"]
+    assert talk.uses(talk.client(2), PRODUCE, ORDERS) + talk.shows(2, 11) == []
+    assert talk.shows(2, 12) == resumed()
 
 
 def test_a_check_does_not_count_for_another_log():
@@ -254,7 +255,8 @@ def test_in_another_log_they_require_its_head_and_their_effect():
     talk.head(quorum(10, epoch=6))
     talk.wait(QUIET_MS)
     assert is_pending(talk)
-    assert talk.uses(talk.client(1), PRODUCE, ORDERS) + talk.shows(1, 11) == ["ask 1: Metadata", *resumed()]
+    assert talk.uses(talk.client(1), PRODUCE, ORDERS) + talk.shows(1, 10) == []
+    assert talk.shows(1, 11) == resumed()
     assert not is_pending(talk)
 
 

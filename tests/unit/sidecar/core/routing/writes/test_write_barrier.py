@@ -100,7 +100,8 @@ def test_an_answer_does_not_count_for_the_next_process_of_its_broker() -> None:
     assert shows_topic(talk, 2) + serves_topic(talk) == ["ask 2: ListOffsets"]
     assert talk.down(2) + talk.shows(1, 11) == []
     talk.up(2, at=11)
-    assert serves_topic(talk) == PROVEN
+    assert talk.shows(2, 11) == [], "the new process may still have an older log, so no check counts"
+    assert talk.shows(2, 12) == PROVEN
 
 
 @pytest.mark.parametrize("earlier_is_proven", [True, False])
@@ -511,7 +512,7 @@ def test_the_answers_of_brokers_do_not_count_for_another_log():
 
 def test_a_long_response_is_read_in_pieces_before_brokers_are_asked():
     talk = conversation(Barrier.EFFECTIVE, brokers=1)
-    created = {"topics": [{"name": "orders", "error_message": "x" * 10_000}]}
+    created = {"topics": [{"name": "orders", "error_message": "x" * 10_000}] * 2}
     talk.write(talk.client(1), CREATE, created, created)
     talk.head(quorum(11))
     assert (talk.shows(1, 11), talk.settle()) == ([], ["ask 1: Metadata"])
