@@ -40,6 +40,8 @@ def enable_keepalive(connection: socket.socket) -> None:
 def has_left(transport: asyncio.BaseTransport) -> bool:
     """Returns whether the peer has closed its side of the connection, or the connection is broken. This works even if
     there is still unread data in the socket.
+
+    Returns False once the transport has closed the socket, whatever the peer has done.
     """
     connection = transport.get_extra_info("socket")
     if connection is None or connection.fileno() < 0:

@@ -58,8 +58,10 @@ async def watching(
 
 @final
 class Watch:
-    """Measures how long metadata changes take to reach each broker. The caller passes each change to `add`. This class
-    then polls the brokers until all of them have that change, and reports the delays to a callback.
+    """Measures how long metadata changes take to reach each broker. The caller passes each change to `add`. While
+    `keep_probing` runs, it polls the brokers and reports the delays to a callback.
+
+    A change is reported once all live brokers have it, or else after `arrivals.WAIT_MS`.
     """
 
     def __init__(self, client: ClusterClient, report: Callable[[Arrival], None]) -> None:

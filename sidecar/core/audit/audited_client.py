@@ -118,6 +118,9 @@ class AuditedClient:
 def _request_body(payload: bytes) -> Pausing[Body]:
     """Returns the decoded body of a request, or an empty dict if the request is malformed, truncated or of an unknown
     version.
+
+    Raises:
+        codec.CodecError: the payload is too short for the API key, the version and the correlation id.
     """
     api_key, api_version, _ = peek_request(payload)
     with suppress(CodecError):

@@ -180,7 +180,11 @@ class DelayedOperation(ABC):
         """Discards the operation's metadata offsets, because the metadata log was replaced."""
 
     def on_abort(self) -> None:  # noqa: B027 - the gate closes the connection of the operation's client
-        """Notifies the requester that an exception has ended the operation."""
+        """Cleans up after an exception has ended the operation. The default does nothing.
+
+        `on_complete` is not called in this case. If the operation belongs to a client, the core closes that client's
+        connection.
+        """
 
     def lateness_ms(self) -> float:
         """Returns how long this operation has waited for brokers whose metadata was behind. The value is used for the
