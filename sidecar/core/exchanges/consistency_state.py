@@ -106,9 +106,8 @@ def stamp_of(
     If the client has sent a consistency token of its own, ``bound`` already includes that token. So the sidecar never
     lowers the client's offset.
     """
-    offset = max(bound.visible, bound.applied_for_all_reads)
-    if broker is None or not broker.carries_state or offset == UNKNOWN_OFFSET:
+    if broker is None or not broker.carries_state or bound.image_offset == UNKNOWN_OFFSET:
         return None
     if request_header_version(api_key, api_version) != 2:
         return None
-    return ConsistencyState(cluster_id=cluster_id, consistency_token=offset)
+    return ConsistencyState(cluster_id=cluster_id, consistency_token=bound.image_offset)

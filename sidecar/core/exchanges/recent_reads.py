@@ -94,7 +94,7 @@ def recent_read(
         brokers = {**brokers, channel.node_id: replace(chosen, visible=channel.position)}
     request, is_promised = exchange.request, bound.head_promised
     why = bound.report.head_why if is_promised else bound.report.why
-    offset = UNKNOWN_OFFSET if is_promised else max(bound.visible, bound.applied_for_all_reads)
+    offset = UNKNOWN_OFFSET if is_promised else bound.image_offset
     own_node_id = exchange.connection.node_id
     node_id = None if channel is None else channel.node_id
     is_proven = decision in ("forward", "route")
@@ -137,11 +137,7 @@ def _untried_caught_up_broker(
     caught_up = []
     for broker in brokers.values():
         promised = offset_of_promises(bound.promises, broker, covered=True)
-        if (
-            broker.up
-            and promised is not None
-            and broker.visible >= max(bound.visible, bound.applied_for_all_reads, promised)
-        ):
+        if broker.up and promised is not None and broker.visible >= max(bound.image_offset, promised):
             if broker.node_id in tried:
                 return None
             caught_up.append(broker.node_id)

@@ -691,14 +691,19 @@ class Bound:
         )
 
     @property
-    def offset(self) -> Offset | None:
-        """The offset that a broker's metadata image must reach for every read. It is None if no offset is required, or
-        if the bound still waits to learn the log head.
+    def image_offset(self) -> Offset:
+        """The offset that a broker's metadata image must reach for every read, or -1 if none is required. Unresolved
+        promises are ignored.
 
-        This is the higher of ``visible`` and ``applied_for_all_reads``.
+        Reaching this offset is not enough for `is_met_by`, which also requires that the broker has applied
+        ``applied_for_all_reads``.
         """
-        offset = max(self.visible, self.applied_for_all_reads)
-        return None if self.head_promised or offset == UNKNOWN_OFFSET else offset
+        return max(self.visible, self.applied_for_all_reads)
+
+    @property
+    def offset(self) -> Offset | None:
+        """`image_offset`, or None if no offset is required or the bound still waits to learn the log head."""
+        return None if self.head_promised or self.image_offset == UNKNOWN_OFFSET else self.image_offset
 
     @property
     def to_probe(self) -> set[NodeId]:
@@ -758,7 +763,7 @@ def is_visible(bound: Bound, broker: Broker, channel: Channel) -> bool:
         return False
     shown = channel.position if broker.positions else UNKNOWN_OFFSET
     visible = max(shown, broker.visible) if covered else shown
-    return visible >= max(bound.visible, bound.applied_for_all_reads, elsewhere)
+    return visible >= max(bound.image_offset, elsewhere)
 
 
 def satisfies(

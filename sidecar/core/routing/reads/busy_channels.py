@@ -122,6 +122,4 @@ def _lacks_only_a_probe(broker: Broker, bound: Bound) -> bool:
     """Returns whether the broker is healthy, and its last known metadata offset is at least the offset that ``bound``
     requires.
     """
-    return (
-        broker.responds and not broker.overloaded and broker.visible >= max(bound.visible, bound.applied_for_all_reads)
-    )
+    return broker.responds and not broker.overloaded and broker.visible >= bound.image_offset

@@ -178,5 +178,5 @@ def _fresh_without_channel(candidates: Candidates, view: View) -> Iterable[Broke
         if broker is None or not broker.up or not broker.supports(request.api_key, request.api_version):
             continue
         elsewhere = offset_of_promises(promises, broker, covered=True)
-        if elsewhere is not None and broker.visible >= max(bound.visible, bound.applied_for_all_reads, elsewhere):
+        if elsewhere is not None and broker.visible >= max(bound.image_offset, elsewhere):
             yield broker

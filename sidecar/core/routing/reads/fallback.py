@@ -164,7 +164,7 @@ class Fallback:
             and session.has_config_write_missing_at(broker, self._cluster.log)
         ):
             return None
-        if broker.visible < max(bound.visible, bound.applied_for_all_reads):
+        if broker.visible < bound.image_offset:
             return own
         # A broker that has stopped at the required offset is behind too. Only the next record would confirm that the
         # broker has applied this offset.
@@ -436,8 +436,4 @@ def _is_behind(bound: Bound, broker: Broker, since: Seq) -> bool:
     """Returns whether the broker is known to be below the metadata offset that ``bound`` requires. Only a probe that
     was sent after ``since``, a time on the sidecar's logical clock, counts as evidence.
     """
-    return (
-        not bound.head_promised
-        and broker.probe_sent > since
-        and max(bound.visible, bound.applied_for_all_reads) > broker.visible
-    )
+    return not bound.head_promised and broker.probe_sent > since and bound.image_offset > broker.visible

@@ -90,7 +90,7 @@ class TokenRequest(DelayedOperation):
         # If the session was evicted, its successor starts with the log head, which includes the merged offset.
         if (session := self._sessions.find(self.request.session_name)) is not None:
             session.bound.at_least_applied(merged)
-        return max(bound.visible, bound.applied_for_all_reads)
+        return bound.image_offset
 
     def on_expiration(self) -> None:
         """Refuses the request, because the sidecar could not learn the head of the metadata log in time. It needs the
