@@ -49,7 +49,15 @@ def test_each_form_is_found(source):
     assert changed_fields(source)
 
 
-READ_STATE = {"bound", "session_bound", "stalled", "pinned", "is_refresh"}
+def test_a_bound_does_not_share_a_callers_dict():
+    bound, exempt = Bound(), {1: 0}
+    held = bound.capture()
+    bound.exempt_from_effect(exempt)
+    exempt[2] = 0
+    assert bound.in_effect_on == held.in_effect_on == {1: 0}
+
+
+READ_STATE = {"bound", "session_bound", "stalled", "pinned", "is_refresh", "eligible_ms", "rejection"}
 NO_EXCHANGES = {"self", "request", "held", "route", "progress", "topic", "merged"}
 """Objects with fields of the same names, such as `HeldRead.bound` and `Request.pinned`."""
 

@@ -144,8 +144,7 @@ class Exchange:
         blocked_since_ms: the time at which the response began to wait for an earlier response, or 0 if it never
             waited.
         arrived: the sequence number of the event with which the request arrived.
-        arrived_ms, eligible_ms, sent_ms: the times at which the request arrived, could first have been sent, and
-            was sent. Deadlines and metrics use them. Each is 0 until that moment.
+        arrived_ms, sent_ms: the times at which the request arrived and was sent. Each is 0 until that moment.
         prevented: a probe has found that the client's broker lacked a change that the client's session had made.
         counted: `prevented_reads` has recorded this read, and must not count the read again if it is resent.
         sent: the sequence number of the event during which the request was sent, or `NEVER` before that.
@@ -212,11 +211,13 @@ class Exchange:
         self.kind = request.kind
         self.arrived = arrived
         self.arrived_ms = now_ms
-        self.eligible_ms = 0.0
         self.sent_ms = 0.0
         self.held_or_upstream_ms = 0.0
         self.queued_ms = 0.0
         self.blocked_since_ms = 0.0
+
+        # The time at which the request could first have been sent, or 0 before that. A read's timeout runs from then.
+        self.eligible_ms = 0.0
 
         # The offsets that a broker must have reached before it may answer this read. The read copies the `Bound` from
         # its session when `ClientConnection.eligible` returns the read, or takes an earlier copy from `SharedBounds`.
@@ -291,6 +292,28 @@ class Exchange:
         """
         self.use = use
         self.is_refresh = is_refresh and use is None
+
+    def became_eligible(self, now_ms: float) -> None:
+        """Starts the request's timeout, because no earlier write delays the request any more. A timeout that has
+        already started keeps running.
+        """
+        self.eligible_ms = self.eligible_ms or now_ms
+
+    def requeued(self, now_ms: float) -> None:
+        """Records that the read is back in its connection's queue. The read's timeout starts again, and the read needs
+        a new `Bound`.
+        """
+        self.bound = None
+        self.eligible_ms = now_ms
+
+    def response_rejected(self, rejection: Rejection, eligible_ms: float) -> None:
+        """Records that the read was queued again because its response was unusable.
+
+        The read's timeout keeps running from ``eligible_ms``, its value before `requeued`. Otherwise brokers that
+        reject every attempt would keep the read waiting forever.
+        """
+        self.rejection = rejection
+        self.eligible_ms = eligible_ms
 
     def bound_captured(self, bound: Bound) -> None:
         """Sets the metadata offsets that a broker must reach before it is allowed to answer this read."""

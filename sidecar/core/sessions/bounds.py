@@ -99,8 +99,6 @@ _VISIBLE_ONLY: Final = frozenset({WaitReason.LOST_BROKER, WaitReason.EARLIER_REA
 need not have applied the records yet.
 """
 
-NO_PROCESSES: Final[Mapping[NodeId, int]] = {}
-
 GONE: Final = -1
 """Stands in for a broker's incarnation number when the broker has left the cluster or changed its address, or when its
 process is unknown.
@@ -178,7 +176,8 @@ class Bound:
         applied_for_all_reads: the offset that the broker must have applied before it answers any read. Only writes that
             any response may depend on raise this offset, such as ACLs.
         in_effect_on: the incarnations of the brokers that are exempt from ``applied_for_all_reads``, because the
-            sidecar has checked directly that these brokers have applied the writes.
+            sidecar has checked directly that these brokers have applied the writes. A bound shares this dict with its
+            copies until `end_exemptions`.
         applied_for_broker_state_reads: the offset that the broker must have applied before it answers a read from its
             running state instead of its metadata image, as for DescribeAcls or the broker's own configs. The session's
             start, its consistency tokens and some writes (`requirements.delays_broker_state_reads`) raise this offset.
@@ -208,7 +207,7 @@ class Bound:
     applied_for_all_reads: Offset = UNKNOWN_OFFSET
     applied_for_broker_state_reads: Offset = UNKNOWN_OFFSET
     applied_for_log_dir_reads: Offset = UNKNOWN_OFFSET
-    in_effect_on: Mapping[NodeId, int] = field(default_factory=lambda: NO_PROCESSES)
+    in_effect_on: dict[NodeId, int] = field(default_factory=dict)
     replaying: frozenset[NodeId] = frozenset()
     strict_seq: Seq = NEVER
     best_effort_seq: Seq = NEVER
@@ -225,7 +224,7 @@ class Bound:
 
     def capture(self) -> "Bound":
         """Returns a copy of a session's bound for one read. Later changes to the session's bound do not affect the
-        copy.
+        copy, except for `exempt_from_effect`.
         """
         return Bound(
             visible=self.visible,
@@ -387,7 +386,7 @@ class Bound:
         self.after_head(writes.failed_write_seq, WaitReason.OWN_WRITE, failed=True)
         if with_effect and (writes.all_reads_seq or writes.applied_for_all_reads != UNKNOWN_OFFSET):
             self.applied_for_all_reads = max(self.applied_for_all_reads, writes.applied_for_all_reads)
-            self.in_effect_on = NO_PROCESSES
+            self.end_exemptions()
             self.all_reads_seq = max(self.all_reads_seq, writes.all_reads_seq)
 
     def require_client_token(self, offset: Offset, arrived: Seq, head: Head | None) -> None:
@@ -430,14 +429,22 @@ class Bound:
         self.applied_for_all_reads = UNKNOWN_OFFSET
         self.all_reads_seq = NEVER
 
+    def end_exemptions(self) -> None:
+        """Makes every broker confirm again that it has applied ``applied_for_all_reads``. Call this when the bound gets
+        another write of ACLs or credentials.
+
+        Earlier copies of the bound do not require that write, so they keep their exemptions.
+        """
+        self.in_effect_on = {}
+
     def exempt_from_effect(self, incarnations: Mapping[NodeId, int]) -> None:
         """Records which brokers are known to have applied the session's writes, such as new ACLs. These brokers need
         not report that they have applied the offset ``applied_for_all_reads``.
 
-        The mapping is not copied, so the brokers that the caller adds later are also exempt for reads that are already
-        held.
+        The brokers also become exempt in the copies that were made since `end_exemptions`, because these copies require
+        the same writes. So a read that is already held can continue.
         """
-        self.in_effect_on = incarnations
+        self.in_effect_on.update(incarnations)
 
     def require_replay(self, node_ids: frozenset[NodeId]) -> None:
         """Adds a stricter requirement for the brokers ``node_ids``, which are still replaying the metadata log. They

@@ -11,7 +11,7 @@ from enum import Enum
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
 from tidegate.sidecar.core.cluster.known_log import KnownLog
 from tidegate.sidecar.core.cluster.view import Broker, Head
-from tidegate.sidecar.core.sessions.bounds import GONE, NO_PROCESSES, Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 
 
 class Scope(Enum):
@@ -33,7 +33,6 @@ class Session:
         "_access_writes",
         "_config_writes",
         "_in_effect_on",
-        "_proven",
         "bound",
         "clients",
         "last_seen_ms",
@@ -46,8 +45,7 @@ class Session:
         self.clients = 0
         self.last_seen_ms = 0.0
         self._access_writes: set[Seq] = set()
-        self._in_effect_on = NO_PROCESSES
-        self._proven: dict[NodeId, int] = {}
+        self._in_effect_on: dict[NodeId, int] = {}
         # The offset of the latest write of each broker's configs. The key None stands for the defaults of all brokers.
         self._config_writes: dict[NodeId | None, Bound] = {}
 
@@ -89,10 +87,7 @@ class Session:
         if not self._access_writes:
             self._in_effect_on = {b.node_id: b.incarnation for b in brokers if self.bound.is_effective_on(b)}
         self._access_writes.add(write)
-        # Every copy of the bound that is made from now on shares this dict. So a read that is already held learns which
-        # brokers are later confirmed to have applied the writes.
-        self._proven = {}
-        self.bound.exempt_from_effect(self._proven)
+        self.bound.end_exemptions()
 
     @property
     def can_prove_effect(self) -> bool:
@@ -123,7 +118,7 @@ class Session:
             b.node_id: b.incarnation for b in brokers if self._in_effect_on.get(b.node_id) == b.incarnation
         }
         if not self._access_writes:
-            self._proven.update(self._in_effect_on)
+            self.bound.exempt_from_effect(self._in_effect_on)
         return not self._access_writes and bool(self._in_effect_on)
 
     def reset(self) -> None:

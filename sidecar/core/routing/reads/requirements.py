@@ -71,7 +71,7 @@ class Requirements:
         shares = exchange.is_pinned or is_saturated
         bound = exchange.bound
         if bound is None:
-            exchange.eligible_ms = exchange.eligible_ms or self._turn.now_ms
+            exchange.became_eligible(self._turn.now_ms)
             self.acknowledge_all(exchange.connection)
             session = self.join(exchange.connection)
             level = self._purgatory.settings.level
