@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from tidegate.config.sidecar import Cluster, ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.runtime.printable import one_line
+from tidegate.sidecar.core.cluster.catching_up import NO_POSITIONS
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_names
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey, overdue_line
@@ -18,6 +19,7 @@ from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 
 __all__ = [
+    "NO_POSITIONS",
     "BrokerPosition",
     "CaughtUp",
     "ClusterClient",

@@ -5,7 +5,7 @@ Python programs can use these names. docs/reference/python.md has examples.
 - `Factory` creates Kafka clients. Each of these clients sees all metadata that the others have read or written.
 - `ConsistencyContextStore` tracks the newest metadata that the clients have seen. It returns a `ConsistencyContext`,
   which you can pass to another process.
-- `wait` blocks until all metadata that was committed before the call is visible at every live broker.
+- `wait` blocks until every live broker has applied all metadata that was committed before the call.
 
 The command is `tidegate` (or ``python -m tidegate``). These are the packages, and each has a docstring of its own:
 

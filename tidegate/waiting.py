@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from tidegate.arguments import address_mappings, check_security
+from tidegate.arguments import address_mappings, check_broker_count, check_security
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,16 +24,16 @@ TOPIC_NAME: Final = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}")
 def wait(
     bootstrap: str | Iterable[str] | None = None,
     *,
-    brokers: int = 1,
+    brokers: int | None = None,
     topics: Iterable[str] = (),
-    effective: bool = False,
+    effective: bool | None = None,
     timeout_s: float = 30.0,
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
     address_map: Iterable[str] = (),
     require_guarantee: str | None = None,
 ) -> CaughtUp:
-    """Blocks until all metadata that was committed before the call is visible at every live broker.
+    """Blocks until every live broker has applied all metadata that was committed before the call.
 
         admin.create_topics([NewTopic("orders", 3)])["orders"].result()
         tidegate.wait("kafka-1:9092", topics=["orders"])
@@ -46,8 +46,9 @@ def wait(
         brokers: also wait until at least this many brokers are live. A cluster does not know about brokers that have
             not registered yet.
         topics: also wait until these topics exist, and clients can produce to them and consume from them.
-        effective: also wait until the brokers have applied the changes, so that they enforce new ACLs, credentials and
-            quotas. This takes half a second on an idle cluster.
+        effective: by default, the call waits until the brokers have applied the changes, wherever that can be
+            confirmed. They then enforce new ACLs, credentials and quotas. With True, the call fails if that cannot be
+            confirmed. With False, the changes only have to be visible, which saves half a second on an idle cluster.
         timeout_s: how long to wait, in seconds. This includes the wait for a cluster that is still starting.
         command_config: a file with TLS or SASL settings. It has the properties of a Java or librdkafka client, or YAML
             with the section `cluster.security`.
@@ -58,12 +59,14 @@ def wait(
 
     Returns:
         An object with the metadata `offset` that all brokers have reached, and their node ids in `brokers`. Its
-        `unproven` lists what could not be confirmed, because the principal lacks a permission.
+        `unproven` lists what could not be confirmed, for example because the principal lacks a permission.
 
     Raises:
         TimeoutError: a condition was still not met after `timeout_s`. The message says which.
         ConnectionError: no broker responded. The message has the reason for each server.
-        RuntimeError: the cluster offers the principal less than `require_guarantee`. The message has the reasons.
+        RuntimeError: the cluster offers the principal less than `require_guarantee`. Or it does not report the offsets
+            of its metadata log, and the call has `effective=True` or names nothing else to check (`topics`, `brokers`
+            or `require_guarantee`). The message has the remedies.
         ValueError: `require_guarantee` or an address in `bootstrap` is invalid, `brokers` is below 1, or a name in
             `topics` is not a legal topic name.
         tidegate.config.faults.ConfigError: `command_config`, `security` or `address_map` is invalid.
@@ -80,16 +83,16 @@ def wait(
 async def wait_async(
     bootstrap: str | Iterable[str] | None = None,
     *,
-    brokers: int = 1,
+    brokers: int | None = None,
     topics: Iterable[str] = (),
-    effective: bool = False,
+    effective: bool | None = None,
     timeout_s: float = 30.0,
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
     address_map: Iterable[str] = (),
     require_guarantee: str | None = None,
 ) -> CaughtUp:
-    """Waits until all metadata that was committed before the call is visible at every live broker.
+    """Waits until every live broker has applied all metadata that was committed before the call.
 
     This is the asyncio version of `wait`, with the same arguments, result and errors.
     """
@@ -100,9 +103,9 @@ async def wait_async(
 
 def prepare(
     bootstrap: str | Iterable[str] | None,
-    brokers: int,
+    brokers: int | None,
     topics: Iterable[str],
-    effective: bool,
+    effective: bool | None,
     timeout_s: float,
     command_config: str | Path | None,
     security: Mapping[str, Any] | None,
@@ -122,10 +125,8 @@ def prepare(
     from tidegate.runtime.required_guarantee import parse_required
     from tidegate.sidecar.survey import LoginAttempts, surveying_cluster, wait_caught_up
 
-    if not isinstance(brokers, int):
-        raise TypeError("brokers must be a number; their addresses belong in bootstrap")
-    if brokers < 1:
-        raise ValueError("brokers must be at least 1")
+    if brokers is not None:
+        check_broker_count(brokers)
     if isinstance(topics, str):
         raise TypeError("topics must be a list of names, not one name")
     names = list(topics)
@@ -145,6 +146,7 @@ def prepare(
                 effective=effective,
                 timeout_s=timeout_s,
                 require_guarantee=required,
+                interface=interface,
             )
 
     return survey

@@ -3,34 +3,18 @@
 from __future__ import annotations
 
 import json
-import re
-from typing import Any, Final
+from typing import Any
 
 import click
 
 from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
+from tidegate.cli.duration import Duration
 from tidegate.cli.exit_codes import DONE, NO, UNREACHABLE
 from tidegate.cli.guarantee_option import require_guarantee_option
 from tidegate.runtime.private_loop import run_blocking
 from tidegate.runtime.required_guarantee import GuaranteeTooLow
-from tidegate.sidecar.survey import CaughtUp, ClusterUnreachable, NotCaughtUp
+from tidegate.sidecar.survey import NO_POSITIONS, CaughtUp, ClusterUnreachable, NotCaughtUp
 from tidegate.waiting import TOPIC_NAME, prepare
-
-_UNIT_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "": 1.0}
-
-
-class _Duration(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4
-    """The click parameter type for a duration, such as `30s`, `500ms` or `2m`. A number without a unit means
-    seconds.
-    """
-
-    name = "DURATION"
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        parts = re.fullmatch(r"(\d{1,9}(?:\.\d{1,3})?)(ms|s|m|)", str(value))
-        if parts is None or not float(parts[1]):
-            self.fail("must be a duration above 0, such as 30s, 500ms or 2m", param, ctx)
-        return float(parts[1]) * _UNIT_S[parts[2]]
 
 
 def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, ...]) -> tuple[str, ...]:
@@ -47,9 +31,7 @@ def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, 
 
 @click.command()
 @bootstrap_option
-@click.option(
-    "--brokers", type=click.IntRange(min=1), default=1, metavar="N", help="Also wait until at least N brokers are live."
-)
+@click.option("--brokers", type=click.IntRange(min=1), metavar="N", help="Also wait until at least N brokers are live.")
 @click.option(
     "--topic",
     "topics",
@@ -58,12 +40,20 @@ def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, 
     callback=_check_topics,
     help="Also wait until clients can produce to this topic and consume from it. You can repeat the option.",
 )
-@click.option("--effective", is_flag=True, help="Also wait until the brokers enforce new ACLs, credentials and quotas.")
+@click.option(
+    "--effective/--no-effective",
+    default=None,
+    help=(
+        "By default, the command waits until the brokers have applied the changes, wherever that can be confirmed. "
+        "With --effective, it fails if that cannot be confirmed. With --no-effective, the changes only have to be "
+        "visible, which saves half a second."
+    ),
+)
 @require_guarantee_option
 @click.option(
     "--timeout",
     "timeout_s",
-    type=_Duration(),
+    type=Duration(),
     default="30s",
     show_default=True,
     help="The longest time to wait, such as 500ms, 30s or 2m.",
@@ -75,9 +65,9 @@ def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, 
 def wait(
     ctx: click.Context,
     servers: Servers | None,
-    brokers: int,
+    brokers: int | None,
     topics: tuple[str, ...],
-    effective: bool,
+    effective: bool | None,
     require_guarantee: str | None,
     timeout_s: float,
     as_json: bool,
@@ -87,14 +77,13 @@ def wait(
     """Wait until all live brokers have the latest metadata.
 
     Run this command after a metadata change, in place of a sleep. It returns as soon as every live
-    broker's responses include all changes that were committed before the command started. You need no
-    sidecar.
+    broker has applied all changes that were committed before the command started. You need no sidecar.
 
     The command also waits for a cluster that is still starting. Such a cluster does not know how many
     brokers will register, so pass that number with --brokers.
 
-    The exit code is 1 if the wait times out, or if --require-guarantee is not met. It is 3 if no broker
-    responds.
+    The exit code is 1 if the wait times out, or if this cluster cannot confirm what you wait for. It is
+    3 if no broker responds.
 
     \b
     Example:
@@ -141,11 +130,11 @@ def _as_object(caught_up: CaughtUp) -> dict[str, Any]:
 def _as_line(caught_up: CaughtUp, topics: tuple[str, ...]) -> str:
     brokers = ", ".join(map(str, caught_up.brokers))
     is_one = len(caught_up.brokers) == 1
-    noun, be, have, s = ("broker", "is", "has", "s") if is_one else ("brokers", "are", "have", "")
-    if caught_up.offset >= 0:
-        state = f"{be} at metadata offset {caught_up.offset} or later"
-    elif topics:
-        state = f"{have} {'topic' if len(topics) == 1 else 'topics'} {', '.join(topics)}"
-    else:
-        state = f"respond{s}"
-    return f"caught up in {caught_up.waited_ms} ms: {noun} {brokers} {state}"
+    noun, be, have = ("broker", "is", "has") if is_one else ("brokers", "are", "have")
+    reached = f"{be} at metadata offset {caught_up.offset} or later"
+    if caught_up.is_complete:
+        return f"caught up in {caught_up.waited_ms} ms: {noun} {brokers} {reached}"
+    facts = [f"{have} {'topic' if len(topics) == 1 else 'topics'} {', '.join(topics)}" if topics else f"{be} live"]
+    if caught_up.offset >= 0 and NO_POSITIONS not in caught_up.unproven:
+        facts.append(reached)
+    return f"checked in {caught_up.waited_ms} ms: {noun} {brokers} {' and '.join(facts)}"

@@ -44,11 +44,11 @@ def with_certificate(tmp_path, *names):
     return context, {"protocol": "SSL", "ssl": {"ca_file": authority.ca_file}}
 
 
-@pytest.mark.parametrize("command", ["wait", "lag"])
+@pytest.mark.parametrize("command", [("wait", "--no-effective"), ("lag",)])
 async def test_brokers_and_bootstrap_servers_are_mapped(command):
     async with FakeCluster(2) as cluster:
         options = as_options(advertise_inner_names(cluster))
-        result = await invoke(command, "--json", "--bootstrap", "KAFKA-1.test.:9092", *options)
+        result = await invoke(*command, "--json", "--bootstrap", "KAFKA-1.test.:9092", *options)
     assert (result.exit_code, len(json.loads(result.stdout)["brokers"])) == (0, 2)
     assert "reason" not in result.stdout
 
@@ -97,7 +97,8 @@ async def test_tls_checks_the_name_on_the_left(tmp_path):
     context, security = with_certificate(tmp_path, "kafka-1.test")
     async with FakeCluster(tls=context) as cluster:
         mappings = [*advertise_inner_names(cluster), f"other.test:9092={cluster.brokers[1].address}"]
-        assert (await library.wait_async("kafka-1.test", security=security, address_map=mappings)).brokers == (1,)
+        caught_up = await library.wait_async("kafka-1.test", security=security, address_map=mappings, effective=False)
+        assert caught_up.brokers == (1,)
         (file := tmp_path / "client.properties").write_text(
             f"security.protocol=SSL\nssl.ca.location={security['ssl']['ca_file']}"
         )
@@ -111,7 +112,8 @@ async def test_tls_ignores_the_dot_at_the_end_of_a_name(tmp_path):
     context.sni_callback = lambda _socket, name, _context: sent.add(name)
     async with FakeCluster(tls=context) as cluster:
         cluster.host = "kafka.test."
-        assert (await library.wait_async(str(cluster.addresses()[1]), security=security)).brokers == (1,)
+        caught_up = await library.wait_async(str(cluster.addresses()[1]), security=security, effective=False)
+        assert caught_up.brokers == (1,)
     assert sent == {"kafka.test"}
 
 

@@ -131,7 +131,7 @@ async def test_wait_fails_on_a_cluster_without_positions():
     async with FakeCluster(2) as cluster:
         for broker in cluster.brokers.values():
             broker.position = None
-        assert (await wait(cluster)).exit_code == 0
+        assert (await wait(cluster, "--brokers", "1")).exit_code == 0
         result = await wait(cluster, "--require-guarantee", "degraded", "--timeout", "60m")
     assert result.exit_code == 1
     assert "guarantee degraded is required, but it is none: no metadata offset is reported" in result.stderr
@@ -141,7 +141,7 @@ async def test_wait_passes_if_only_one_broker_refuses_the_head():
     async with FakeCluster(2) as cluster:
         refusal = {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "topics": []}
         cluster.brokers[1].handlers[ApiKey.DESCRIBE_QUORUM] = lambda request: refusal
-        result = await wait(cluster, "--require-guarantee", "full")
+        result = await wait(cluster, "--require-guarantee", "full", "--no-effective")
     assert (result.exit_code, result.stderr) == (0, "")
 
 

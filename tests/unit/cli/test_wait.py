@@ -2,9 +2,8 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,9 +18,7 @@ from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
-from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers.commands import waiter
-from tidegate.sidecar.net.brokers.commands.waiter import _Waiter
 
 pytestmark = pytest.mark.usefixtures("patient")
 
@@ -38,8 +35,11 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 
 async def wait(cluster: FakeCluster, *options: str) -> Result:
-    """Runs the command in a thread, while the event loop serves the fake cluster."""
-    words = ["wait", "--bootstrap", str(cluster.brokers[1].address), *options]
+    """Runs the command in a thread, while the event loop serves the fake cluster.
+
+    The fake log stands still, so the command gets `--no-effective`. A later `--effective` overrides that.
+    """
+    words = ["wait", "--bootstrap", str(cluster.brokers[1].address), "--no-effective", *options]
     return await asyncio.to_thread(CliRunner().invoke, tidegate, words, prog_name="tidegate")
 
 
@@ -130,10 +130,32 @@ async def test_wait_does_not_count_a_misdirected_broker(refuses_quorum: bool) ->
     assert result.stderr.endswith(f"broker 2 at {broker.address}: {MISDIRECTED}\n")
 
 
-async def test_missing_privilege_is_said(cluster: FakeCluster) -> None:
+@pytest.mark.usefixtures("pauses")
+async def test_a_bare_wait_without_the_log_head_fails_at_once(cluster: FakeCluster) -> None:
     cluster.refuses_quorum = True
-    result = await wait(cluster)
-    assert result.exit_code == 0
+    result = await wait(cluster, "--json")
+    assert (result.exit_code, json.loads(result.stdout)["caught_up"]) == (1, False)
+    assert result.stderr.splitlines() == [
+        "tidegate wait: cannot confirm that the brokers have received all changes: DescribeQuorum was refused with "
+        "CLUSTER_AUTHORIZATION_FAILED; the principal needs Describe on the cluster resource",
+        "tidegate wait: to wait only for topics or for live brokers, pass --topic NAME or --brokers N",
+        "tidegate wait: to wait only for the changes that some broker already has, pass --require-guarantee degraded",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("options", "state"),
+    [
+        (("--brokers", "1"), "are live and are at metadata offset 100 or later"),
+        (("--topic", "orders"), "have topic orders and are at metadata offset 100 or later"),
+    ],
+)
+async def test_without_the_log_head_the_line_says_only_what_was_checked(cluster, options, state) -> None:
+    cluster.refuses_quorum = True
+    add_topic(cluster)
+    result = await wait(cluster, *options)
+    assert (result.exit_code, result.stdout.startswith("checked in ")) == (0, True)
+    assert result.stdout.endswith(f" ms: brokers 1, 2 {state}\n")
     assert result.stderr.startswith(
         "tidegate wait: could not confirm that the brokers have everything that was committed"
     )
@@ -177,16 +199,11 @@ async def test_a_controller_is_asked_only_once(cluster: FakeCluster) -> None:
     assert "this is the port of a controller; use the port of a broker" in result.stderr
 
 
-async def test_brokers_are_named_in_order() -> None:
-    answered = asyncio.Event()
-
-    async def call(node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:
-        await answered.wait() if node_id == 1 else answered.set()
-        return {}
-
-    waiter = _Waiter(SimpleNamespace(call=call), [], effective=False)
-    found, _ = await waiter._ask(ApiKey.METADATA, {NodeId(1): {}, NodeId(2): {}})
-    assert list(found) == [1, 2]
+@pytest.mark.usefixtures("pauses")
+async def test_brokers_are_named_in_order(cluster: FakeCluster) -> None:
+    cluster.brokers[1].queue_s = 0.02
+    result = await wait(cluster, "--topic", "orders", "--json")
+    assert json.loads(result.stdout)["missing"] == [f"broker {n} does not list topic orders" for n in (1, 2)]
 
 
 @pytest.mark.parametrize("duration", ["0s", "soon", "-1", "5 h"])
@@ -238,15 +255,28 @@ def without_positions(cluster):
 
 
 @pytest.mark.parametrize(
-    ("options", "state"), [(("--topic", "orders", "--effective"), "have topic orders"), ((), "respond")]
+    ("options", "state"), [(("--topic", "orders"), "have topic orders"), (("--brokers", "1"), "are live")]
 )
 async def test_without_positions_only_topics_are_proven(cluster, options, state):
     without_positions(cluster)
     add_topic(cluster)
     result = await wait(cluster, *options)
-    assert result.exit_code == 0
+    assert (result.exit_code, result.stdout.startswith("checked in ")) == (0, True)
     assert result.stdout.endswith(f" ms: brokers 1, 2 {state}\n")
     assert "some brokers report no metadata offset" in result.stderr
+
+
+@pytest.mark.usefixtures("pauses")
+@pytest.mark.parametrize("options", [(), ("--topic", "orders", "--effective")])
+async def test_without_positions_only_the_remedies_that_work_are_named(cluster, options):
+    without_positions(cluster)
+    add_topic(cluster)
+    result = await wait(cluster, *options)
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "no metadata offset is reported by brokers 1, 2" in result.stderr
+    assert "--topic NAME or --brokers N" in result.stderr
+    assert ("leave out --effective" in result.stderr) is bool(options)
+    assert not any(words in result.stderr for words in ("degraded", "Describe"))
 
 
 @pytest.mark.usefixtures("pauses")
@@ -286,7 +316,7 @@ async def test_all_brokers_must_know_the_last_one_that_registers(cluster):
         return cluster.description()
 
     first.handlers[ApiKey.DESCRIBE_CLUSTER] = describe
-    caught_up = await library.wait_async(str(first.address), brokers=2, timeout_s=120)
+    caught_up = await library.wait_async(str(first.address), brokers=2, effective=False, timeout_s=120)
     assert (caught_up.brokers, caught_up.offset) == ((1, 2), 101)
 
 

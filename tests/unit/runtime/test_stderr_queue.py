@@ -111,7 +111,7 @@ async def test_sidecar_serves_upgrades_and_ends(full_pipe, tmp_path):
 
 @pytest.mark.slow
 async def test_command_runs_behind_its_sidecar(full_pipe):
-    wait = (sys.executable, "-P", "-m", "tidegate", "wait", "--bootstrap", "{bootstrap}")
+    wait = (sys.executable, "-P", "-m", "tidegate", "wait", "--no-effective", "--bootstrap", "{bootstrap}")
     async with (
         FakeCluster() as cluster,
         command(full_pipe[1], "run", "--bootstrap", str(cluster.brokers[1].address), "--", *wait) as run,

@@ -63,6 +63,6 @@ async def test_run_maps_addresses_for_its_command():
     async with FakeCluster(2) as cluster:
         command = [sys.executable, "-m", "tidegate"]
         run = [*command, "run", "--bootstrap", "kafka-1.test", *as_options(advertise_inner_names(cluster))]
-        wait = [*command, "wait", "--bootstrap", "{bootstrap}", "--brokers", "2", "--timeout", "2m"]
+        wait = [*command, "wait", "--no-effective", "--bootstrap", "{bootstrap}", "--brokers", "2", "--timeout", "2m"]
         done = await asyncio.to_thread(subprocess.run, [*run, "--", *wait], capture_output=True, text=True)
     assert (done.returncode, "brokers 1, 2 are at" in done.stdout) == (0, True), done.stderr

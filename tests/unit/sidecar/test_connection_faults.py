@@ -69,7 +69,8 @@ async def test_wait_names_both_clusters(remote, local, wait_fails):
     assert f"broker 1 at {local.address}: {BOTH_IDS}" in message
     assert f"--map-address {local.address}=HOST:PORT" in message
     tunnel = remote.brokers[1].address
-    assert (await tidegate.wait_async(str(tunnel), address_map=[f"{local.address}={tunnel}"])).brokers == (1,)
+    caught_up = await tidegate.wait_async(str(tunnel), address_map=[f"{local.address}={tunnel}"], effective=False)
+    assert caught_up.brokers == (1,)
 
 
 @pytest.mark.ci
@@ -121,7 +122,7 @@ async def test_formatted_cluster_is_followed(remote):
 async def test_gateway_may_rename_the_cluster(remote, cluster_id):
     for broker in remote.brokers.values():
         amend(broker, ApiKey.METADATA, cluster_id=cluster_id)
-    assert (await tidegate.wait_async(str(remote.brokers[1].address))).brokers == (1, 2)
+    assert (await tidegate.wait_async(str(remote.brokers[1].address), effective=False)).brokers == (1, 2)
 
 
 @pytest.mark.ci

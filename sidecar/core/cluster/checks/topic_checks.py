@@ -33,7 +33,6 @@ class Partition:
     """A partition as Metadata describes it.
 
     Attributes:
-        in_sync: the number of replicas in sync.
         followers: the replicas that are neither the leader nor offline.
     """
 
@@ -41,7 +40,6 @@ class Partition:
     index: int
     leader_id: NodeId
     leader_epoch: int
-    in_sync: int
     followers: frozenset[NodeId] = frozenset()
 
 
@@ -63,7 +61,6 @@ def partitions(response: Body) -> list[Partition]:
             index=partition["partition_index"],
             leader_id=NodeId(partition["leader_id"]),
             leader_epoch=partition.get("leader_epoch", -1),
-            in_sync=len(partition["isr_nodes"]),
             followers=_followers(partition),
         )
         for topic in response["topics"]
@@ -88,26 +85,6 @@ def without_leaders(node_id: NodeId, response: Body) -> Iterator[str]:
         for partition in topic["partitions"]:
             if partition["error_code"] or partition["leader_id"] < 0:
                 yield f"broker {node_id} reports no leader for partition {partition['partition_index']} of topic {name}"
-
-
-def disagreements(responses: Mapping[NodeId, Body]) -> Iterator[str]:
-    """Yields a message for each topic whose id or number of partitions differs between the brokers' Metadata responses.
-
-    If brokers do not report their metadata offsets, this is the only way to notice that a broker still has an old state
-    of a topic.
-    """
-    first: dict[str, tuple[NodeId, bytes | None, int]] = {}
-    for node_id, response in responses.items():
-        for topic in response["topics"]:
-            name, topic_id, count = topic["name"], topic.get("topic_id"), len(topic["partitions"])
-            other, other_id, other_count = first.setdefault(name, (node_id, topic_id, count))
-            if topic_id and other_id and topic_id != other_id:
-                yield f"brokers {other} and {node_id} report different ids for topic {name}"
-            elif count != other_count:
-                yield (
-                    f"broker {other} reports {other_count} partitions of topic {name}, but broker {node_id} reports "
-                    f"{count}"
-                )
 
 
 def offset_requests(found: Iterable[Partition]) -> dict[NodeId, dict[str, Any]]:
@@ -161,28 +138,3 @@ def configs_request(topics: Iterable[str]) -> dict[str, Any]:
     return {
         "resources": [{"resource_type": _TOPIC, "resource_name": topic, "configuration_keys": keys} for topic in topics]
     }
-
-
-def out_of_sync(found: Iterable[Partition], response: Body) -> tuple[list[str], list[str]]:
-    """Compares each partition's number of in-sync replicas with the ``min.insync.replicas`` in a DescribeConfigs
-    response.
-
-    Returns:
-        Two lists of messages. The first is about the partitions that would refuse records with ``acks=all``. The second
-        is about the topics whose config could not be read.
-    """
-    required: dict[str, int] = {}
-    unproven = []
-    for result in response["results"]:
-        name, error_code = result["resource_name"], result["error_code"]
-        if error_code:
-            unproven.append(f"that topic {name} has enough replicas in sync: {error_name(error_code)}")
-        for config in result["configs"]:
-            required[name] = int(config["value"])
-    missing = [
-        f"partition {partition.index} of topic {partition.topic} has {partition.in_sync} replicas in sync, "
-        f"and {_MIN_INSYNC_REPLICAS} is {required[partition.topic]}"
-        for partition in found
-        if partition.in_sync < required.get(partition.topic, 0)
-    ]
-    return missing, unproven

@@ -133,6 +133,19 @@ class ClusterClient:
         """
         return doubt_about_degraded(self._cluster)
 
+    @property
+    def api_versions(self) -> dict[NodeId, Mapping[int, tuple[int, int]]]:
+        """The lowest and the highest version of each API that each known broker supports."""
+        return {node_id: broker.versions for node_id, broker in self._cluster.view.brokers.items()}
+
+    def forget_head_faults(self) -> None:
+        """Lets the next survey send DescribeQuorum again to the brokers that have answered it with an unexpected
+        error.
+        """
+        tracker = self._cluster.head_tracker
+        for node_id in sorted(tracker.faulty):
+            tracker.lost(node_id)
+
     def unreached(self) -> list[str]:
         """Returns a message for each server that has not responded yet, or to which the connection has failed."""
         connector = self._monitor.connector

@@ -2,26 +2,30 @@
 *guarantee level*, such as ``full`` or ``degraded``, says how reliably this can be checked. It depends on the cluster's
 features and on the user's permissions.
 
-Each poll gives a `Survey`. The rules that evaluate it are in `sidecar.core.cluster.catching_up` and `topic_checks`.
+Each poll gives a `Survey`. The rules that evaluate it are in `sidecar.core.cluster.catching_up`. `topic_waiter` checks
+the topics.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.origin import Interface
+from tidegate.runtime.printable import one_line
 from tidegate.runtime.required_guarantee import GuaranteeTooLow, shortfall, why_unmet
 from tidegate.runtime.unpatched import time
-from tidegate.sidecar.core.cluster.catching_up import CatchingUp
+from tidegate.sidecar.core.cluster.catching_up import STILL_LOG, Applying, CatchingUp, without_offsets
 from tidegate.sidecar.core.cluster.checks import topic_checks
-from tidegate.sidecar.core.cluster.ids import NodeId, Offset
+from tidegate.sidecar.core.cluster.ids import NodeId, Offset, broker_names
 from tidegate.sidecar.core.cluster.probes.head_tracker import SUSPECTS
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.cluster.survey import NoHead, Survey
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.commands.cluster_client import ClusterClient
+from tidegate.sidecar.net.brokers.commands.topic_waiter import TopicWaiter
 from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
 
 PAUSE_S: Final = 0.01
@@ -36,12 +40,21 @@ FOLLOWERS_S_MAX: Final = 3.0
 """The longest wait for a follower that neither answers ListOffsets for its replicas nor reports a higher metadata
 offset.
 """
+HEAD_FAULT_S_MAX: Final = 5.0
+"""How long to retry DescribeQuorum after an unexpected error. A restarted controller sends one while it loads ACLs."""
 _CLAUSES_MAX: Final = 10
-_OPTIONAL: Final[Mapping[int, str]] = {
-    ApiKey.LIST_OFFSETS: "serves its partitions",
-    ApiKey.DESCRIBE_CONFIGS: "has as many replicas in sync as min.insync.replicas requires",
+_OPTIONS: Final = {
+    "topics": "--topic NAME",
+    "brokers": "--brokers N",
+    "degraded": "--require-guarantee degraded",
+    "effective": "--effective",
 }
-"""The APIs that a broker does not have to support, each with the fact that its response would confirm."""
+_ARGUMENTS: Final = {
+    "topics": "topics=[NAME]",
+    "brokers": "brokers=N",
+    "degraded": 'require_guarantee="degraded"',
+    "effective": "effective=True",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,12 +66,14 @@ class CaughtUp:
         brokers: the node ids of the brokers.
         waited_ms: how long the wait took.
         unproven: a message for each fact that could not be confirmed, for example for lack of a permission.
+        is_complete: whether all committed changes were checked. That takes the log head and every broker's offset.
     """
 
     offset: int
     brokers: tuple[int, ...]
     waited_ms: int
     unproven: tuple[str, ...]
+    is_complete: bool = True
 
 
 class NotCaughtUp(TimeoutError):
@@ -76,32 +91,77 @@ class NotCaughtUp(TimeoutError):
         return type(self), (self.missing, self._timeout_s), vars(self)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Goal:
+    """What the user waits for. See `wait_caught_up`."""
+
+    topics: tuple[str, ...]
+    effective: bool | None
+    brokers: int | None
+    required: str | None
+    interface: Interface
+
+    @property
+    def needs_offsets(self) -> bool:
+        """Whether the goal cannot be confirmed unless every live broker reports its metadata offset."""
+        is_bare = not (self.topics or self.brokers or self.required)
+        return is_bare or bool(self.effective) or self.required == "full"
+
+    @property
+    def needs_head(self) -> bool:
+        """Whether the goal cannot be confirmed without the log head."""
+        return self.needs_offsets and self.required != "degraded"
+
+    def refusal(self, cause: str, *, has_offsets: bool) -> GuaranteeTooLow:
+        """Returns the error for a goal that this cluster cannot confirm, with the goals that it can confirm."""
+        names = _ARGUMENTS if self.interface == "python" else _OPTIONS
+        what = "applied" if self.effective else "received"
+        leave_out = f"leave out {names['effective']} and " if self.effective else ""
+        lines = [
+            f"cannot confirm that the brokers have {what} all changes: {one_line(cause)}",
+            f"to wait only for topics or for live brokers, {leave_out}pass {names['topics']} or {names['brokers']}",
+        ]
+        if has_offsets:
+            lines.append(f"to wait only for the changes that some broker already has, pass {names['degraded']}")
+        return GuaranteeTooLow("\n".join(lines))
+
+
 async def wait_caught_up(
     client: ClusterClient,
     *,
     topics: Sequence[str],
-    effective: bool,
+    effective: bool | None,
     timeout_s: float,
-    brokers: int = 1,
+    brokers: int | None = None,
     require_guarantee: str | None = None,
+    interface: Interface = "options",
 ) -> CaughtUp:
-    """Waits until all metadata changes that were committed before the call are visible at every live broker.
+    """Waits until every live broker has all metadata changes that were committed before the call.
+
+    That can be confirmed only with the log head and every broker's offset. Without them, the function succeeds only if
+    ``topics``, ``brokers`` or ``require_guarantee`` names something else that can be checked.
 
     Args:
-        topics: these topics must also exist, and the leaders must serve all their partitions. The function also waits
-            for the followers, but a follower that is not ready is only listed in `CaughtUp.unproven`.
-        effective: the brokers must also have applied the changes, for example enforce a new ACL.
+        topics: these topics must also exist, and the leaders must serve all their partitions.
+        effective: whether the brokers must also have applied the changes, for example enforce a new ACL. With None,
+            they must wherever that can be confirmed.
         brokers: at least this many brokers must be live.
         require_guarantee: a sidecar with the same credentials must get at least this guarantee level.
+        interface: selects whether a remedy names options or Python arguments.
 
     Raises:
         ClusterUnreachable: the cluster was still unreachable at the timeout, or retrying cannot help.
-        GuaranteeTooLow: the cluster denies these credentials something that the required guarantee needs.
+        GuaranteeTooLow: the cluster denies these credentials something that the confirmation needs.
         NotCaughtUp: any other condition was still unmet at the timeout.
     """
-    waiter = _Waiter(
-        client, list(dict.fromkeys(topics)), effective=effective, brokers=brokers, required=require_guarantee
+    goal = _Goal(
+        topics=tuple(dict.fromkeys(topics)),
+        effective=effective,
+        brokers=brokers,
+        required=require_guarantee,
+        interface=interface,
     )
+    waiter = _Waiter(client, goal)
     started_s = time.monotonic()
     try:
         async with asyncio.timeout(timeout_s):
@@ -110,12 +170,14 @@ async def wait_caught_up(
         if not waiter.has_result:
             raise ClusterUnreachable(no_response(client)) from None
         raise waiter.fault or NotCaughtUp(waiter.missing, timeout_s) from None
-    await waiter.wait_for_followers(min(FOLLOWERS_S_MAX, started_s + timeout_s - time.monotonic()))
+    if topics:
+        await waiter.check_for_consumers(min(FOLLOWERS_S_MAX, started_s + timeout_s - time.monotonic()))
     return CaughtUp(
         offset=waiter.rules.target,
         brokers=waiter.node_ids,
         waited_ms=round((time.monotonic() - started_s) * 1000),
-        unproven=(*waiter.rules.unproven, *waiter.unproven),
+        unproven=waiter.unproven,
+        is_complete=not waiter.rules.unproven,
     )
 
 
@@ -145,29 +207,30 @@ class _Waiter:
         fault: the error, if the cluster was unreachable at the last poll.
         missing: the unmet conditions, if the cluster was reachable.
         node_ids: the live brokers.
-        unproven: the facts about the topics that could not be confirmed.
     """
 
-    def __init__(
-        self,
-        client: ClusterClient,
-        topics: list[str],
-        *,
-        effective: bool,
-        brokers: int = 1,
-        required: str | None = None,
-    ) -> None:
-        self.rules = CatchingUp(effective=effective)
+    def __init__(self, client: ClusterClient, goal: _Goal) -> None:
+        self.rules = CatchingUp()
         self.fault: ClusterUnreachable | None = None
-        self.missing = [f"no broker has said yet whether topic {topic} is served" for topic in topics]
+        self.missing = [f"no broker has said yet whether topic {topic} is served" for topic in goal.topics]
         self.node_ids: tuple[NodeId, ...] = ()
-        self.unproven: list[str] = []
         self._client = client
-        self._topics = topics
-        self._brokers = brokers
-        self._unmet_guarantee = required
+        self._goal = goal
+        self._topics = TopicWaiter(client, goal.topics)
+        self._unmet_guarantee = goal.required
+        self._head_fault_since_s: float | None = None
+        self._applying = Applying()
+        # The brokers and the topics that were visible when `_applying` was created.
+        self._seen: object = None
+        self._is_log_still = False
         self._with_position: set[NodeId] = set()
-        self._partitions: list[topic_checks.Partition] = []
+        self._unproven_for_consumers: list[str] = []
+
+    @property
+    def unproven(self) -> tuple[str, ...]:
+        """A message for each fact that could not be confirmed."""
+        still = [STILL_LOG] if self._is_log_still else []
+        return (*self.rules.unproven, *still, *self._topics.unproven, *self._unproven_for_consumers)
 
     @property
     def has_result(self) -> bool:
@@ -178,32 +241,95 @@ class _Waiter:
         """Polls the cluster until all conditions are met."""
         while True:
             try:
-                survey = await self._client.survey(self.rules.head)
+                pause_s = await self._poll()
             except ClusterUnreachable as error:
                 if error.is_lasting:
                     raise
                 self.fault = error
-                await asyncio.sleep(RECONNECT_PAUSE_S)
-            else:
-                self.fault = None
-                self.node_ids = tuple(broker.node_id for broker in survey.brokers)
-                if len(self.node_ids) < self._brokers:
-                    # `rules` gets no survey yet. The head that it takes later then includes all registrations, so each
-                    # broker will know all the others.
-                    live = ", ".join(map(str, self.node_ids))
-                    self.missing = [f"only {len(self.node_ids)} of {self._brokers} brokers live (node ids: {live})"]
-                    await asyncio.sleep(STARTING_PAUSE_S)
-                    continue
-                if not await self._has_guarantee(survey):
-                    # `rules` gets no survey yet, or it might accept a weaker confirmation that does not use the log
-                    # head.
-                    await asyncio.sleep(STARTING_PAUSE_S)
-                    continue
-                self.missing = self.rules.missing(survey) or await self._missing_topics()
-                if not self.missing:
-                    self._with_position = {broker.node_id for broker in survey.brokers if broker.offset is not None}
-                    return
-            await asyncio.sleep(PAUSE_S)
+                self._start_applying()
+                pause_s = RECONNECT_PAUSE_S
+            if pause_s is None:
+                return
+            await asyncio.sleep(pause_s)
+
+    async def _poll(self) -> float | None:
+        """Checks the conditions once. Returns the pause before the next poll, or None if all conditions are met."""
+        survey = await self._client.survey(self.rules.head)
+        self.fault = None
+        self.node_ids = tuple(broker.node_id for broker in survey.brokers)
+        if len(self.node_ids) < (wanted := self._goal.brokers or 1):
+            # `rules` gets no survey yet. The head that it takes later then includes all registrations, so each broker
+            # will know all the others.
+            live = ", ".join(map(str, self.node_ids))
+            self.missing = [f"only {len(self.node_ids)} of {wanted} brokers live (node ids: {live})"]
+            return STARTING_PAUSE_S
+        # `rules` gets no survey yet in these cases, or it might accept a weaker confirmation without the log head.
+        if not await self._has_guarantee(survey):
+            return STARTING_PAUSE_S
+        if not self._can_confirm(survey):
+            return RECONNECT_PAUSE_S
+        if missing := self.rules.missing(survey):
+            # A broker that does not respond may be restarting.
+            self._start_applying()
+        # The leaders are asked last. Until a broker has applied a recreated topic, the old log answers ListOffsets.
+        self.missing = (
+            missing
+            or await self._topics.unlisted(self.node_ids)
+            or await self._unapplied(survey)
+            or await self._topics.unserved(self.node_ids)
+        )
+        self._with_position = {broker.node_id for broker in survey.brokers if broker.offset is not None}
+        return PAUSE_S if self.missing else None
+
+    def _can_confirm(self, survey: Survey) -> bool:
+        """Returns whether the cluster reports the offsets that the goal needs, or may still report them. Returns False
+        while an unexpected error of DescribeQuorum is retried.
+
+        Raises:
+            GuaranteeTooLow: waiting would not help.
+        """
+        goal, head = self._goal, survey.head
+        if goal.needs_offsets and (lacking := without_offsets(survey)):
+            cause = f"no metadata offset is reported by {broker_names(lacking)}; only Apache Kafka with KRaft has one"
+            raise goal.refusal(cause, has_offsets=False)
+        if not (goal.needs_head and isinstance(head, NoHead) and head.refused):
+            return True
+        if self._head_fault_since_s is None:
+            self._head_fault_since_s = time.monotonic()
+        if not head.is_fault or time.monotonic() - self._head_fault_since_s >= HEAD_FAULT_S_MAX:
+            raise goal.refusal(head.reason, has_offsets=True)
+        self.missing = [f"the head of the metadata log is unknown: {head.reason}"]
+        self._client.forget_head_faults()
+        return False
+
+    def _start_applying(self) -> None:
+        self._applying, self._is_log_still = Applying(), False
+
+    async def _unapplied(self, survey: Survey) -> list[str]:
+        """Returns a message for each broker that may not have applied the changes and the topics that are visible at
+        it.
+        """
+        goal = self._goal
+        if goal.effective is False:
+            return []
+        if goal.topics and (seen := (self.node_ids, self._topics.readiness.shapes)) != self._seen:
+            # The offsets in `survey` were read before the topics were seen, so they may not include the topics.
+            self._seen = seen
+            self._start_applying()
+            return Applying().missing(survey, time.monotonic())
+        missing = self._applying.missing(survey, time.monotonic())
+        if not missing:
+            self._is_log_still = False
+        elif goal.effective is None and (offset := self._applying.take_standstill(time.monotonic())) is not None:
+            self._is_log_still = await self._log_ends_at(offset)
+        return [] if self._is_log_still else missing
+
+    async def _log_ends_at(self, offset: Offset) -> bool:
+        """Returns whether the log has no record after ``offset``. Without the log head, that is assumed."""
+        if isinstance(self.rules.head, NoHead):
+            return True
+        head = (await self._client.survey(None)).head
+        return not isinstance(head, NoHead) and head.offset <= offset
 
     async def _has_guarantee(self, survey: Survey) -> bool:
         """Returns whether the guarantee level that the user requires is available with the user's credentials. If the
@@ -232,15 +358,16 @@ class _Waiter:
                 raise GuaranteeTooLow(self.missing[0])
         return False
 
-    async def wait_for_followers(self, timeout_s: float) -> None:
-        """Waits until the followers of the requested topics have created their replicas. Call this after `run`.
+    async def check_for_consumers(self, timeout_s: float) -> None:
+        """Checks what only consumer groups need, and adds what is lacking to `unproven`. Call this after `run`.
 
-        A follower is ready when it answers ListOffsets for its replicas, or reports a higher metadata offset. Followers
-        that report no metadata offset are skipped. Followers that are not ready in time are added to `unproven`.
+        The followers of the topics must have created their replicas. A follower is ready when it answers ListOffsets
+        for its replicas, or reports a higher metadata offset. Followers that report no metadata offset are skipped.
         """
-        requests = topic_checks.follower_requests(self._partitions)
-        awaited = self._with_position.intersection(requests)
-        first_offsets: dict[NodeId, Offset] = {}
+        requests = topic_checks.follower_requests(self._topics.readiness.partitions)
+        awaited = self._with_position.intersection(requests) - self._applying.confirmed
+        # Compare only offsets that are read from now on, because the topics may be newer than the last survey.
+        applying = Applying()
 
         async def check(node_id: NodeId) -> None:
             with suppress(BrokerUnavailable):
@@ -250,68 +377,11 @@ class _Waiter:
 
         with suppress(TimeoutError, ClusterUnreachable):
             async with asyncio.timeout(timeout_s):
+                self._unproven_for_consumers = await self._topics.without_groups(self.node_ids)
                 await asyncio.gather(*map(check, sorted(awaited)))
                 while awaited:
-                    # Compare only offsets that are read from now on, because the topics may have been created after the
-                    # last survey.
-                    for broker in (await self._client.survey(self.rules.head)).brokers:
-                        offset = broker.offset
-                        if offset is not None and offset > first_offsets.setdefault(broker.node_id, offset):
-                            awaited.discard(broker.node_id)
+                    applying.missing(await self._client.survey(self.rules.head), time.monotonic())
+                    awaited -= applying.confirmed
                     await asyncio.sleep(PAUSE_S)
                     await asyncio.gather(*map(check, sorted(awaited)))
-        self.unproven += [f"that broker {node_id} has created its follower replicas" for node_id in sorted(awaited)]
-
-    async def _missing_topics(self) -> list[str]:
-        """Returns a message for each problem that keeps the requested topics from being ready.
-
-        It sends Metadata to all brokers, then ListOffsets to the leaders, and then DescribeConfigs to one broker.
-        """
-        if not self._topics:
-            return []
-        self.unproven = []
-        requests = dict.fromkeys(self.node_ids, topic_checks.metadata_request(self._topics))
-        shown, missing = await self._ask(ApiKey.METADATA, requests)
-        for node_id, response in shown.items():
-            missing += topic_checks.without_leaders(node_id, response)
-        if missing := missing or list(topic_checks.disagreements(shown)):
-            return missing
-        self._partitions = topic_checks.partitions(shown[max(shown)])
-        offsets, missing = await self._ask(ApiKey.LIST_OFFSETS, topic_checks.offset_requests(self._partitions))
-        for node_id, response in offsets.items():
-            missing += topic_checks.without_offsets(node_id, response)
-        if missing:
-            return missing
-        request = topic_checks.configs_request(self._topics)
-        configs, missing = await self._ask(ApiKey.DESCRIBE_CONFIGS, {self.node_ids[0]: request})
-        for response in configs.values():
-            too_few, unproven = topic_checks.out_of_sync(self._partitions, response)
-            missing += too_few
-            self.unproven += unproven
-        return missing
-
-    async def _ask(
-        self, api_key: int, requests: Mapping[NodeId, Mapping[str, Any]]
-    ) -> tuple[dict[NodeId, dict[str, Any]], list[str]]:
-        """Sends each broker its request concurrently. Returns the responses by node id, and a message for each failed
-        request.
-
-        The responses are in ascending order of the node ids.
-        """
-        found: dict[NodeId, dict[str, Any]] = {}
-        missing: list[str] = []
-
-        async def ask_one(node_id: NodeId) -> None:
-            try:
-                found[node_id] = await self._client.call(node_id, api_key, requests[node_id])
-            except BrokerUnavailable as error:
-                if error.cause == "versions" and api_key in _OPTIONAL:
-                    # Waiting would not help. A metadata-only broker never supports ListOffsets, and some services have
-                    # no configs.
-                    self.unproven.append(f"that broker {node_id} {_OPTIONAL[api_key]}: {error}")
-                    found[node_id] = {"topics": [], "results": []}
-                else:
-                    missing.append(f"broker {node_id}: {error}")
-
-        await asyncio.gather(*map(ask_one, requests))
-        return dict(sorted(found.items())), missing
+        self._unproven_for_consumers += [f"that broker {n} has created its follower replicas" for n in sorted(awaited)]

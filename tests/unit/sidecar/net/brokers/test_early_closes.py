@@ -60,7 +60,7 @@ async def test_commands_with_room_for_one(network):
         at(number / 2, cluster.commit)
     async with surveying([HostPort(*cluster.brokers[1].address)], ClusterSecurity()) as client:
         survey = await client.conclude(await client.survey())
-        caught_up = await wait_caught_up(client, topics=(), effective=False, timeout_s=30)
+        caught_up = await wait_caught_up(client, topics=(), brokers=1, effective=False, timeout_s=30)
     verdict, reason = survey.verdict()
     (unproven,) = caught_up.unproven
     assert "too few connections" in verdict

@@ -1,6 +1,7 @@
 """What `tidegate wait` reports as missing."""
 
 import asyncio
+from types import MappingProxyType
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -41,7 +42,7 @@ class Client:
         responses: by API, or by API and broker. By default, broker 2 leads the only partition of `orders`.
     """
 
-    awaited, head = None, HEAD
+    awaited, head, api_versions = None, HEAD, MappingProxyType({})
 
     def __init__(self, *snapshots):
         self._snapshots, self.times, self.calls = list(snapshots), [], []
@@ -104,8 +105,8 @@ def test_ten_things_that_are_missing_are_named_and_the_rest_is_counted(count, en
 @in_simulated_time
 async def test_the_pause_before_the_next_snapshot_depends_on_what_is_missing():
     client = Client(*[DOWN] * 4, [7], [7, 6], [7, 7])
-    assert await waiting(client, brokers=2) == CaughtUp(offset=7, brokers=(1, 2), waited_ms=1150, unproven=())
-    assert (client.times, client.calls) == ([0, 0.26, 0.52, 0.78, 1.04, 1.14, 1.15], [])
+    assert await waiting(client, brokers=2) == CaughtUp(offset=7, brokers=(1, 2), waited_ms=1110, unproven=())
+    assert (client.times, client.calls) == ([0, 0.25, 0.5, 0.75, 1, 1.1, 1.11], [])
 
 
 @pytest.mark.usefixtures("network")
@@ -168,6 +169,7 @@ async def test_all_brokers_then_the_leaders_then_the_first_broker_are_asked_unti
     key, response, clause, calls
 ):
     client = Client([7, 7], None)
+    client.responses[ApiKey.METADATA] = metadata(replicas=(2, 1))
     client.responses[key] = response
     with pytest.raises(NotCaughtUp) as caught:
         await waiting(client, "orders")
@@ -192,6 +194,7 @@ async def test_what_cannot_be_proven_is_said_once_however_many_snapshots_it_take
     client = Client([7, 7])
     client.head = NoHead(reason="denied", refused=True)
     client.responses |= {api_key: response, (ApiKey.DESCRIBE_CONFIGS, 1): configs(2)}
+    client.responses[ApiKey.METADATA] = metadata(replicas=(2, 3))
     at(0.015, client.responses.pop, (ApiKey.DESCRIBE_CONFIGS, 1))
     caught_up = await waiting(client, "orders")
     assert (caught_up.unproven, caught_up.waited_ms) == ((NO_HEAD, clause), 20)

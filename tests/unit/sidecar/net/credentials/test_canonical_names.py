@@ -56,7 +56,7 @@ async def connect(cluster, is_bootstrap=True):
 @pytest.mark.parametrize("name", [CANONICAL, ALIAS])
 async def test_certificate_of_either_name(name, caplog):
     async with tls_cluster(name, ips=["127.0.0.1"]) as cluster:
-        assert (await tidegate.wait_async(alias_of(cluster), command_config=FILE)).brokers == (1,)
+        assert (await tidegate.wait_async(alias_of(cluster), command_config=FILE, effective=False)).brokers == (1,)
         async with serving(alias_of(cluster), cluster={"security": load_cluster("a", FILE).security}) as sidecar:
             assert 1 in sidecar.nodes
     assert "client.dns.lookup" not in caplog.text
@@ -96,7 +96,7 @@ async def test_principal_of_either_name(name, also_in_kdc, tmp_path, monkeypatch
             kdc.admin(f"ktadd -k {keytab} kafka/{host}")
         async with FakeCluster() as cluster:
             logins = accept_kerberos(cluster.brokers[1], keytab)
-            assert (await tidegate.wait_async(alias_of(cluster), command_config=FILE)).brokers == (1,)
+            assert (await tidegate.wait_async(alias_of(cluster), command_config=FILE, effective=False)).brokers == (1,)
     assert logins[0] == (f"app@{REALM}", f"kafka/{name}@{REALM}")
 
 

@@ -63,13 +63,16 @@ async def test_unrelated_krb5_conf(kdc, logins, monkeypatch):
     monkeypatch.setattr("tidegate.sidecar.net.credentials.kerberos.SYSTEM_KRB5_CONF", str(kdc.config))
     monkeypatch.delenv("KRB5_CONFIG")
     monkeypatch.setenv("KAFKA_OPTS", "-Djava.security.krb5.conf=other.conf", prepend=" ")
-    await tidegate.wait_async(command_config="client.properties")
+    await tidegate.wait_async(command_config="client.properties", effective=False)
     assert set(logins) == {(f"app@{REALM}", SERVICE)}
 
 
 async def test_krb5_config_comes_first(logins, monkeypatch):
     monkeypatch.setenv("KAFKA_OPTS", "-Djava.security.krb5.conf=login.conf", prepend=" ")
-    assert "-Djava.security.krb5.conf: is ignored, because KRB5_CONFIG" in (await succeeds("wait")).stderr
+    assert (
+        "-Djava.security.krb5.conf: is ignored, because KRB5_CONFIG"
+        in (await succeeds("wait", "--no-effective")).stderr
+    )
 
 
 @pytest.mark.ci
@@ -81,7 +84,7 @@ async def test_user_of_a_trusted_realm(kdc, logins, monkeypatch, tmp_path_factor
         write_login(corp.add("ann"), "ann@CORP.TEST")
         # The first file has the default realm, which is the brokers'.
         monkeypatch.setenv("KRB5_CONFIG", f"{kdc.config}:{corp.config}")
-        await succeeds("wait")
+        await succeeds("wait", "--no-effective")
     assert set(logins) == {("ann@CORP.TEST", SERVICE)}
 
 
@@ -89,5 +92,7 @@ async def test_first_of_two_kdcs_hangs(kdc, logins):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         first = f"    kdc = 127.0.0.1:{silent.getsockname()[1]}\n"
         kdc.config.write_text(kdc.config.read_text().replace("    kdc = ", f"{first}    kdc = "))
-        await asyncio.gather(succeeds("wait", "--timeout", "2m"), succeeds("lag"), succeeds("run", "--", "true"))
+        await asyncio.gather(
+            succeeds("wait", "--no-effective", "--timeout", "2m"), succeeds("lag"), succeeds("run", "--", "true")
+        )
     assert set(logins) == {(f"app@{REALM}", SERVICE)}

@@ -28,8 +28,8 @@ def topic(*leaders: int, error_code: int = 0, in_sync: int = 1) -> dict[str, Any
     return {"name": "orders", "error_code": error_code, "partitions": partitions}
 
 
-def partition(index: int, leader: int, *, in_sync: int = 1) -> Partition:
-    return Partition(topic="orders", index=index, leader_id=NodeId(leader), leader_epoch=5, in_sync=in_sync)
+def partition(index: int, leader: int) -> Partition:
+    return Partition(topic="orders", index=index, leader_id=NodeId(leader), leader_epoch=5)
 
 
 def test_topic_with_all_leaders_lacks_nothing() -> None:
@@ -67,27 +67,6 @@ def test_unserved_partitions_are_named() -> None:
     assert list(missing) == ["broker 1 does not serve partition 1 of topic orders: NOT_LEADER_OR_FOLLOWER"]
 
 
-def configs(value: str | None, error_code: int = 0) -> dict[str, Any]:
-    found = [] if value is None else [{"name": "min.insync.replicas", "value": value}]
-    return {"results": [{"resource_name": "orders", "error_code": error_code, "configs": found}]}
-
-
-def test_enough_replicas_must_be_in_sync() -> None:
-    found = [partition(0, 1, in_sync=2), partition(1, 1, in_sync=1)]
-    assert topic_checks.out_of_sync(found, configs("1")) == ([], [])
-    missing, unproven = topic_checks.out_of_sync(found, configs("2"))
-    assert missing == ["partition 1 of topic orders has 1 replicas in sync, and min.insync.replicas is 2"]
-    assert unproven == []
-
-
-def test_refused_configs_leave_replicas_unproven() -> None:
-    response = configs(None, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-    assert topic_checks.out_of_sync([partition(0, 1)], response) == (
-        [],
-        ["that topic orders has enough replicas in sync: TOPIC_AUTHORIZATION_FAILED"],
-    )
-
-
 def test_the_requests_create_nothing_and_ask_as_a_consumer_would() -> None:
     assert topic_checks.metadata_request(["t"]) == {"topics": [{"name": "t"}], "allow_auto_topic_creation": False}
     resource = {"resource_type": 2, "resource_name": "t", "configuration_keys": ["min.insync.replicas"]}
@@ -107,21 +86,3 @@ def test_a_partition_needs_a_leader_which_may_be_broker_0_and_no_error(leader_id
     found = topic(leader_id)
     found["partitions"][0]["error_code"] = error_code
     assert any(topic_checks.without_leaders(ONE, {"topics": [found]})) is is_missing
-
-
-@pytest.mark.parametrize(
-    ("other", "lines"),
-    [
-        (topic(1, 2) | {"topic_id": b"a"}, []),
-        (topic(1, 2), []),
-        (topic(1) | {"topic_id": b"b"}, ["brokers 1 and 2 report different ids for topic orders"]),
-        (topic(1) | {"topic_id": b"a"}, ["broker 1 reports 2 partitions of topic orders, but broker 2 reports 1"]),
-    ],
-)
-def test_brokers_must_agree_on_the_id_of_a_topic_if_they_have_one_and_on_its_partitions(other, lines) -> None:
-    responses = {1: {"topics": [topic(1, 2) | {"topic_id": b"a"}]}, 2: {"topics": [other]}}
-    assert list(topic_checks.disagreements(responses)) == lines
-
-
-def test_without_a_known_minimum_no_number_of_replicas_is_too_low() -> None:
-    assert topic_checks.out_of_sync([partition(0, 1, in_sync=0)], configs(None)) == ([], [])
