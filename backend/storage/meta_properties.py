@@ -7,16 +7,16 @@ The file is written once, and is compared with the configuration at every start.
     node.id=1
     directory.id=MrR-epGN8ZN5s5BBwydPsw
 
-The file uses the syntax of Java properties. This module parses the part of that syntax which Kafka writes. Source:
-Kafka's MetaProperties.
+The file uses the syntax of Java properties. Source: Kafka's MetaProperties.
 """
 
 import base64
-import re
+import codecs
 import uuid
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, final
+
+import javaproperties
 
 from tidegate.backend.storage.disk import Disk, read_file, replace_file
 from tidegate.backend.storage.errors import CorruptFile, WrongDirectory
@@ -25,9 +25,6 @@ FILE_NAME: Final = "meta.properties"
 SIZE_MAX: Final = 1 << 20
 
 _VERSION: Final = "1"
-_LINE: Final = re.compile(r"\s*((?:[^\s=:\\]|\\.)+)\s*[=:]?\s*(.*)", re.DOTALL)
-_ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.DOTALL)
-_LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 @final
@@ -61,7 +58,7 @@ def save_meta_properties(disk: Disk, properties: MetaProperties) -> None:
         "node.id": str(properties.node_id),
         "directory.id": properties.directory_id,
     }
-    replace_file(disk, FILE_NAME, "".join(f"{key}={_escaped(value)}\n" for key, value in values.items()).encode())
+    replace_file(disk, FILE_NAME, javaproperties.dumps(values, timestamp=False).encode())
 
 
 def load_meta_properties(disk: Disk) -> MetaProperties | None:
@@ -74,7 +71,10 @@ def load_meta_properties(disk: Disk) -> MetaProperties | None:
         return None
     path = disk.path(FILE_NAME)
     content = read_file(disk, FILE_NAME, SIZE_MAX)
-    values = dict(_pairs(content.decode("latin-1")))
+    try:
+        values = javaproperties.loads(content.removeprefix(codecs.BOM_UTF8).decode("latin-1"))
+    except javaproperties.InvalidUEscapeError:
+        raise CorruptFile(path, 0, "a \\u is not followed by four hexadecimal digits") from None
     if values.get("version") != _VERSION:
         raise CorruptFile(path, 0, f"version is not {_VERSION}")
     missing = [key for key in ("cluster.id", "node.id", "directory.id") if not values.get(key)]
@@ -115,32 +115,3 @@ def claim(disk: Disk, *, cluster_id: str, node_id: int, is_new: bool) -> MetaPro
             f"{cluster_id}. Correct cluster_id or the node's id, or point data_dir elsewhere."
         )
     return found
-
-
-def _pairs(text: str) -> Iterator[tuple[str, str]]:
-    for line in re.split(r"[\r\n]+", text):
-        bare = line.lstrip()
-        if bare and bare[0] not in "#!" and (match := _LINE.fullmatch(bare)):
-            yield _unescaped(match[1]), _unescaped(match[2])
-
-
-def _escaped(value: str) -> str:
-    text = "".join(
-        character if " " <= character <= "~" and character != "\\" else _unicode_escape(character)
-        for character in value
-    )
-    return "\\" + text if text.startswith(" ") else text
-
-
-def _unicode_escape(character: str) -> str:
-    units = character.encode("utf-16-be")
-    return "".join(f"\\u{units[at]:02x}{units[at + 1]:02x}" for at in range(0, len(units), 2))
-
-
-def _unescaped(text: str) -> str:
-    units = _ESCAPE.sub(lambda match: _escaped_character(match[1]), text)
-    return units.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
-
-
-def _escaped_character(escape: str) -> str:
-    return chr(int(escape[1:], 16)) if len(escape) == 5 else _LETTERS.get(escape, escape)

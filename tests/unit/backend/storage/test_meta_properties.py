@@ -36,6 +36,13 @@ def test_what_kafka_wrote_is_read() -> None:
     )
 
 
+def test_a_file_that_notepad_saved_is_read() -> None:
+    content = b"version=1\r\ncluster.id=a:b=c#\\u005c\r\nnode.id=7\r\ndirectory.id=d"
+    assert load_meta_properties(holding(b"\xef\xbb\xbf" + content)) == MetaProperties(
+        cluster_id="a:b=c#\\", node_id=7, directory_id="d"
+    )
+
+
 def test_the_syntax_of_java_is_read() -> None:
     content = b"! a note\r\n  version : 1\ncluster.id  a\\u00e9\\=\\tb\nnode.id\\=x=3\nnode.id=7\ndirectory.id=\\ d\n"
     assert load_meta_properties(holding(content)) == MetaProperties(
@@ -60,6 +67,7 @@ def test_any_cluster_id_comes_back(cluster_id: str) -> None:
         (KAFKA.replace(b"node.id=1", b"node.id="), "node.id is missing"),
         (KAFKA.replace(b"node.id=1", b"node.id=one"), "node.id is no number"),
         (KAFKA.replace(b"directory.id", b"#directory.id"), "directory.id is missing"),
+        (KAFKA + b"cluster.id=\\u12\n", "a \\u is not followed by four hexadecimal digits"),
     ],
 )
 def test_what_nobody_wrote_is_named(content: bytes, complaint: str) -> None:
