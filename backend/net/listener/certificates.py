@@ -3,6 +3,9 @@
 DER encodes every element as a tag, a length and content. The subject is a sequence of sets of attributes, and is
 written in reverse order. Attribute types that RFC 2253 does not name are written as OIDs, with the hex of their DER
 value. The TLS library has already verified the certificate.
+
+Stored ACLs name these principals, so their text must never change. The package `cryptography` cannot do the parsing. It
+refuses certificates that TLS accepts, such as the EC certificates of Java 8, and it decodes a T61String differently.
 """
 
 from collections.abc import Iterator

@@ -36,6 +36,15 @@ def test_subject_is_formatted_as_rfc_2253(tmp_path: Path, subject: str, written:
     assert subject_of(certificate(tmp_path, subject)) == written
 
 
+@pytest.mark.parametrize(
+    ("value", "written"),
+    [(b"\x14\x04Zo\xebs", "CN=Zoës"), (b"\x14\x04Zo\xc3\xab", "CN=ZoÃ«"), (b"\x13\x04a_b*", "CN=a_b*")],
+    ids=["T61String", "T61String that is also UTF-8", "PrintableString with other characters"],
+)
+def test_subjects_of_lenient_tools_keep_their_text(tmp_path: Path, value: bytes, written: str) -> None:
+    assert subject_of(certificate(tmp_path, "/CN=name").replace(b"\x0c\x04name", value)) == written
+
+
 def test_truncated_certificate_is_rejected(tmp_path: Path) -> None:
     whole = certificate(tmp_path, "/CN=ann")
     for cut in range(0, len(whole), 7):
