@@ -115,7 +115,7 @@ def verify(
         click.echo(report.plan(config.cluster, findings, stem, seconds), err=True)
         if not yes and not _ask_for_confirmation():
             ctx.exit(USAGE)
-        command = report.deletion_command(config.cluster, command_config, stem)
+        command = report.deletion_command(config.cluster, stem)
         progress = _Progress(to_stderr=as_json)
         with queued_stderr():
             try:

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import math
-import re
 import shlex
-from pathlib import Path
 from typing import Final
 
 from rich.console import RenderableType
@@ -44,10 +42,6 @@ report.
 
 A broker's outage hits the requests that happen to be sent at that time, so the two counts differ by chance.
 """
-_PROTOCOL: Final = re.compile(r"^\s*security\.protocol\b", re.MULTILINE)
-_OF_LIBRDKAFKA: Final = re.compile(
-    r"^\s*(ssl\.(ca|certificate|key)\.(location|pem)|sasl\.(username|mechanisms|oauthbearer\.method))\b", re.MULTILINE
-)
 
 
 def plan(cluster: Cluster, findings: Findings, stem: str, seconds: float) -> str:
@@ -143,28 +137,15 @@ def reasons_in_settings(consistency: Consistency) -> list[str]:
     return reasons
 
 
-def deletion_command(cluster: Cluster, command_config: str | None, stem: str) -> str:
+def deletion_command(cluster: Cluster, stem: str) -> str:
     """Returns a `kafka-topics.sh` command line that deletes the test topics of this run, and no other topics."""
     words = ["kafka-topics.sh", "--bootstrap-server", _servers(cluster)]
     if cluster.security.protocol != "PLAINTEXT":
-        is_usable = command_config is not None and _is_for_java(Path(command_config).expanduser())
-        words += ["--command-config", str(command_config) if is_usable else "YOUR-JAVA-CLIENT.properties"]
+        # Our `--command-config` accepts several formats, but Kafka's tools read only a Java client's properties.
+        words += ["--command-config", "YOUR-JAVA-CLIENT.properties"]
     # The tool takes a regular expression, in which a dot would match any character.
     pattern = stem.replace(".", r"\.") + "[0-9]+"
     return shlex.join([*words, "--delete", "--if-exists", "--topic", pattern])
-
-
-def _is_for_java(file: Path) -> bool:
-    """Returns whether the file looks like the properties of a Java client.
-
-    Our `--command-config` accepts several formats, but Kafka's own tools read only this format.
-    """
-    try:
-        # If the path is a pipe, its content was consumed already.
-        text = file.read_text("latin-1") if file.is_file() else ""
-    except OSError:
-        return False
-    return bool(_PROTOCOL.search(text)) and not _OF_LIBRDKAFKA.search(text)
 
 
 def _servers(cluster: Cluster) -> str:

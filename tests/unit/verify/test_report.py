@@ -1,7 +1,5 @@
 """What `tidegate verify` tells a user to do."""
 
-import shlex
-
 import pytest
 
 from tidegate.config.cluster_arguments import load_cluster
@@ -10,23 +8,14 @@ from tidegate.verify import report
 from tidegate.verify.findings import Findings
 from tidegate.workload.counts import ReadCounts
 
-LOGIN = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"
-JAAS = 'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";\n'
 
-
-@pytest.mark.parametrize(
-    ("name", "text", "is_for_java"),
-    [
-        ("client.conf", LOGIN + JAAS, True),
-        ("client.properties", f"{LOGIN}sasl.username=a\nsasl.password=b\n", False),
-        ("application.properties", "".join(f"kafka.{line}\n" for line in (LOGIN + JAAS).splitlines()), False),
-    ],
-)
-def test_command_names_only_a_file_for_java(tmp_path, name, text, is_for_java):
-    file = tmp_path / name
-    file.write_text(text)
-    words = shlex.split(report.deletion_command(load_cluster("kafka:9092", file), str(file), "t-"))
-    assert (words[words.index("--command-config") + 1] == str(file)) is is_for_java
+def test_deletion_command_asks_for_a_java_file_only_with_tls_or_a_login(tmp_path):
+    file = tmp_path / "client.properties"
+    file.write_text("security.protocol=SSL\n")
+    assert " --command-config YOUR-JAVA-CLIENT.properties " in report.deletion_command(
+        load_cluster("kafka", file), "t-"
+    )
+    assert "--command-config" not in report.deletion_command(load_cluster("kafka", None), "t-")
 
 
 @pytest.mark.parametrize(
