@@ -7,7 +7,6 @@ an error. Invalid bytes within a frame are reported in the output for that frame
 """
 
 import codecs
-import io
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final
@@ -15,12 +14,12 @@ from typing import Final
 from tidegate.codec.inspect.frame import Api, request_section, response_section
 from tidegate.codec.inspect.model import Section, UnreadableInput
 
-LINE_CHARACTERS_MAX: Final = 1 << 28
-_PIECE_BYTES: Final = 65536
+LINE_BYTES_MAX: Final = 1 << 28
+_LINE: Final = re.compile(rb"([^\r\n]*)(?:\r\n?|\n|\Z)")
 _FORMS: Final = "a line must be `request HEX` or `response KEY VERSION HEX`"
 _INT16_MAX: Final = 0x7FFF
-# Invisible characters come with text that was pasted, or joined from several files.
-_INVISIBLE_CHARACTERS: Final = str.maketrans("\t\xa0\u202f", "   ", "\ufeff\u200b\x1a")
+# Invisible characters come with text that was pasted.
+_INVISIBLE_CHARACTERS: Final = str.maketrans("\t\xa0\u202f", "   ", "\u200b\x1a")
 _BINARY: Final = re.compile(r"[\0-\x08\x0e-\x19]")
 
 
@@ -28,8 +27,10 @@ def is_text(start: bytes) -> bool:
     """Returns whether a file that starts with these bytes is a text file.
 
     Raises:
-        UnreadableInput: The file is text, but its first word is neither `request` nor `response`.
+        UnreadableInput: The file is text, but it is UTF-16, or its first word is neither `request` nor `response`.
     """
+    if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise UnreadableInput("is UTF-16 text; save the file as UTF-8")
     lines = list(lines_of(start))
     if any(map(_BINARY.search, lines)):
         return False
@@ -43,23 +44,17 @@ def is_text(start: bytes) -> bool:
 
 
 def lines_of(buffer: bytes) -> Iterator[str]:
-    """Decodes the buffer as text, and yields its lines. The text is read as UTF-16 if it starts with a UTF-16 byte
-    order mark, and otherwise as UTF-8.
+    """Yields the lines of the buffer, decoded as UTF-8.
 
     Invalid characters are replaced, so comments may be in any other encoding.
     """
-    encoding = "utf-16" if buffer[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8"
-    decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)("replace"), translate=True)
-    begun = io.StringIO()
-    for at in range(0, len(buffer), _PIECE_BYTES):
-        *ends, rest = decoder.decode(buffer[at : at + _PIECE_BYTES]).split("\n")
-        for end in ends:
-            yield begun.getvalue() + end
-            begun = io.StringIO()
-        begun.write(rest)
-        if begun.tell() > LINE_CHARACTERS_MAX:
-            raise UnreadableInput(f"a line of more than {LINE_CHARACTERS_MAX} characters")
-    yield begun.getvalue()
+    start = 0
+    # An unfinished `finditer` would prevent a memory-mapped file from being closed.
+    while start < len(buffer) and (line := _LINE.match(buffer, start)):
+        if line.end(1) - start > LINE_BYTES_MAX:
+            raise UnreadableInput(f"a line of more than {LINE_BYTES_MAX} bytes")
+        yield line[1].decode("utf-8-sig", "replace")
+        start = line.end()
 
 
 def text_sections(lines: Iterable[str]) -> Iterator[Section]:

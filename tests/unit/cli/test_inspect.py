@@ -95,7 +95,7 @@ def test_help_has_an_example() -> None:
     assert "tidegate inspect --port 9092 capture.pcap" in run("--help").stdout
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "cp1252"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_text_as_editors_save_it(encoding, end):
     result = run(given=f"# caf\xe9{end}{GOOD} # {'x' * 70_000}{end}{GOOD}{end}".encode(encoding))
@@ -108,6 +108,13 @@ def test_text_as_editors_save_it(encoding, end):
 )
 def test_line_as_people_paste_it(text):
     assert run(given=text).stdout == run(given=GOOD).stdout
+
+
+def test_wrong_line_in_a_file_is_named(tmp_path):
+    (tmp_path / "frames").write_text(f"{GOOD}\r\n\rrequest 0\n{GOOD}\n")
+    result = run(str(tmp_path / "frames"))
+    assert result.exit_code == 2
+    assert "line 3: HEX must have two hexadecimal digits per byte" in result.stderr
 
 
 def test_text_without_frames_says_so():
@@ -126,6 +133,7 @@ def test_trailing_bytes_of_librdkafka_are_a_note():
         (b"\x1f\x8b\x08\0", "compressed with gzip; unpack it first"),
         (b"\x89PNG\r\n\x1a\n\0", "neither text with frames"),
         (b"\0\0\0\x20ftypisom\0\0\2\0\0", "neither text with frames"),
+        (GOOD.encode("utf-16"), "is UTF-16 text; save the file as UTF-8"),
         (b'{"json":"', "line 1: a line must be"),
     ],
 )
