@@ -487,7 +487,8 @@ def _features(request: Body, response: Body) -> _Checks:
 
 
 def _never_shown(request: Body, response: Body) -> _Checks:
-    if was_written(response):
+    # Many responses have an error code only for each item. Any of these items may have been written.
+    if "error_code" not in response or was_written(response):
         yield None
 
 
