@@ -4,7 +4,8 @@ list.
 
 Discovery lists the brokers only periodically, so a broker may have been unfenced since the last list. That broker
 serves clients, and may not have the write yet. So each write needs a list from a broker at which the write is already
-visible. One list is enough for all writes up to that broker's metadata offset. Without writes, no list is requested.
+visible. A held write also needs a list that is as recent as the end of its wait. One list is enough for all writes up
+to that broker's metadata offset. Without writes, no list is requested.
 
 This module does not know which writes are waiting. `Cluster` adds and removes brokers according to the lists.
 """

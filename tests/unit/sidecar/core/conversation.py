@@ -27,6 +27,7 @@ from tidegate.sidecar.core.cluster.actions import (
     Unwatch,
     Watch,
 )
+from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin
 from tidegate.sidecar.core.cluster.events import (
     Address,
     BrokersListed,
@@ -494,6 +495,8 @@ def _describe(action: Action) -> str:
             return f"reset probe of {node_id}"
         case Released(exchange, why, outcome):
             return f"release {_name(exchange)}: {outcome} ({why})"
+        case AskBroker(_, node_id, BeginLogin()):
+            return f"ask {node_id}: a login"
         case AskBroker(_, node_id, check):
             return f"ask {node_id}: {apis.api_name(check.api_key)}"
         case WatchUses():
