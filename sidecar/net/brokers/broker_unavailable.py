@@ -34,10 +34,11 @@ _REASONS: Final[Mapping[Cause, str]] = MappingProxyType(
         "ours": "the connection was closed by Tidegate",
     }
 )
-_OR_LIMIT: Final = (
-    " (or a connection limit is reached, such as the broker's max.connections.per.ip; "
-    "behind a load balancer, the broker may only be down)"
+_STARTING_OR: Final = (
+    "either the broker is still starting or is down, behind a container's port or a load balancer, or "
 )
+"""One explanation for a port that accepts a connection, and then closes it without sending anything."""
+_OR_LIMIT: Final = "a connection limit is reached, such as the broker's max.connections.per.ip"
 CLOSED: Final = "the connection was closed before the response"
 CLOSED_AFTER_WORKING: Final = (
     "the connection was closed before the first response, although this address has worked before: behind a relay or "
@@ -69,6 +70,10 @@ class AddressForbidden(BrokerUnavailable):
     """Raised when the sidecar is not allowed to connect to a broker's advertised address. Metrics count this error
     under the cause ``connect``.
     """
+
+
+class OwnBootstrapServer(AddressForbidden):
+    """Raised when the address of a bootstrap server leads to a port on which the sidecar itself listens."""
 
 
 class NotLoggedIn(BrokerUnavailable):
@@ -112,12 +117,12 @@ def connect_error(
             return BrokerUnavailable("connect", "cannot connect: Connection refused")
         case ConnectionError() if tls is not None:
             message = (
-                "the connection was closed during the TLS handshake: the port probably does not use TLS; "
-                f"{advice.use_no_tls()}, or use the TLS port{_OR_LIMIT}"
+                f"the connection was closed during the TLS handshake: {_STARTING_OR}the port does not use TLS "
+                f"(then {advice.use_no_tls()}, or use the TLS port). Less often, {_OR_LIMIT}"
             )
             return BrokerUnavailable("tls", message, is_early_close=True)
         case ConnectionResetError() | BrokenPipeError():
-            reason = os.strerror(errno.ECONNRESET) + _OR_LIMIT
+            reason = f"{os.strerror(errno.ECONNRESET)}: {_STARTING_OR}{_OR_LIMIT}"
             return BrokerUnavailable("connect", f"cannot connect: {reason}", is_early_close=True)
         case _:
             reason = os.strerror(error.errno) if error.errno else "none of its addresses accepts connections"
@@ -148,8 +153,8 @@ def closed_error(
         return BrokerUnavailable(cause, message)
     if responses == 0:
         message = (
-            "the connection was closed before the ApiVersions response: the port probably requires TLS; "
-            f"{advice.use_tls()}. Otherwise the port is not a Kafka broker's{_OR_LIMIT}"
+            f"the connection was closed before the ApiVersions response: {_STARTING_OR}the port requires TLS "
+            f"(then {advice.use_tls()}). Less often, the port is not a Kafka broker's, or {_OR_LIMIT}"
         )
         return BrokerUnavailable(cause, message, is_early_close=True)
     if unauthenticated and responses == 1:

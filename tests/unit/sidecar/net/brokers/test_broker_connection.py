@@ -304,7 +304,8 @@ async def test_a_peer_that_hangs_up_at_once() -> None:
     async with listening(peer) as address:
         error = await refused(address)
     assert error.cause == "closed"
-    assert "before the ApiVersions response: the port probably requires TLS" in str(error)
+    assert "before the ApiVersions response: either the broker is still starting" in str(error)
+    assert "or the port requires TLS (then set cluster.security.protocol to SSL" in str(error)
 
 
 async def test_silence_ends_with_the_timeout() -> None:
@@ -557,7 +558,7 @@ async def test_only_calls_that_are_awaited_count_as_calls(network):
 
 
 @pytest.mark.parametrize(
-    ("extra", "words"), [({}, "probably requires TLS"), ({"ssl_object": object()}, "requires a client certificate")]
+    ("extra", "words"), [({}, "or the port requires TLS"), ({"ssl_object": object()}, "requires a client certificate")]
 )
 @in_simulated_time
 async def test_a_close_before_the_first_response_is_explained_by_whether_there_is_tls(network, extra, words):

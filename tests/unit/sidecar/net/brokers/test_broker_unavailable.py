@@ -50,7 +50,7 @@ def test_a_reset_may_be_a_connection_limit(tls):
 @pytest.mark.parametrize(
     ("responses", "known", "words"),
     [
-        (0, {}, "probably requires TLS"),
+        (0, {}, "or the port requires TLS"),
         (0, {"is_tls": True}, "probably requires a client certificate"),
         (1, {"unauthenticated": True}, "probably requires SASL"),
         (1, {}, "closed before the response"),
@@ -59,6 +59,25 @@ def test_a_reset_may_be_a_connection_limit(tls):
 )
 def test_a_close_is_explained_by_how_far_the_connection_got(responses, known, words):
     assert words in str(closed_error("closed", responses, **known))
+
+
+@pytest.mark.parametrize(
+    ("error", "other_cause"),
+    [
+        (closed_error("closed", 0), "or the port requires TLS"),
+        (connect_error(ConnectionResetError(), "10.0.0.1", TLS, 70), "or the port does not use TLS"),
+        (connect_error(ConnectionResetError(), "10.0.0.1", None, 70), "or a connection limit is reached"),
+    ],
+)
+def test_a_port_that_accepts_and_closes_may_belong_to_a_starting_broker(error, other_cause):
+    assert "either the broker is still starting" in str(error)
+    assert other_cause in str(error)
+    assert "probably" not in str(error)
+
+
+def test_a_peer_that_has_shown_tls_is_not_said_to_be_starting():
+    assert str(closed_error("tls_alert", 0)).startswith("this port requires TLS; ")
+    assert "starting" not in str(closed_error("tls_alert", 0))
 
 
 @in_simulated_time
