@@ -135,6 +135,7 @@ class App:
         )
         self._access = connector.access
         driver = self.driver = Driver(core_of(config, start=random.randrange(1 << 16)), config)
+        connector.own_addresses = driver.own_addresses
         driver.responses = Responses(driver)
         driver.identities.own_login = connector.access.login
         driver.broker_pool = self._pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
@@ -282,7 +283,7 @@ class App:
         retrying.
 
         Raises:
-            StartError: a configured port cannot be bound.
+            StartError: a configured port cannot be bound, or a bootstrap server leads to the sidecar itself.
         """
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
@@ -444,6 +445,7 @@ class App:
         for copy in self._admin.copy_sockets():
             with copy:
                 address = HostPort(*copy.getsockname()[:2])
+                self.driver.own_addresses.add((address.host, address.port))
                 if address.host not in names:
                     new = named(purposes.get(address, ADMIN), copy)
                     names[address.host] = new.name
@@ -505,10 +507,12 @@ class App:
         """Runs a loop that logs each change of the sidecar's readiness and of its consistency guarantee. The loop also
         retries the ports that could not be bound.
         """
+        # After a restart with inherited sockets, these faults are not fatal, because clients depend on this process.
+        is_first = not self._sockets.had_predecessor
+        if is_first and (faults := await self._connector.own_bootstrap_servers()):
+            raise StartError("\n".join(faults))
         await self.discovery.described.wait()
-        if not self._sockets.had_predecessor:
-            # After a restart with inherited sockets, a taken port is not fatal, because the clients of the other
-            # brokers depend on this process.
+        if is_first:
             self._check_node_ports()
         while True:
             with self._catch_unexpected("readiness"):

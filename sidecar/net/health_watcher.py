@@ -22,3 +22,8 @@ class HealthWatcher:
 
     def unwatch(self, node_id: NodeId) -> None:
         """Called when the sidecar stops monitoring a broker."""
+
+    @property
+    def is_login_rejected(self) -> bool:
+        """Whether a broker is known to reject new logins of the sidecar, although the open connections still work."""
+        return False

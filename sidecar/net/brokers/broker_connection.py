@@ -751,6 +751,18 @@ def _leading_throttle_ms(payload: bytes, api_key: int, api_version: int) -> int:
     return int.from_bytes(payload[start : start + 4], "big", signed=True)
 
 
+async def _open_socket(host: str, port: int) -> socket.socket:
+    connected = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    try:
+        connected.setblocking(False)
+        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await asyncio.get_running_loop().sock_connect(connected, (host, port))
+    except BaseException:
+        connected.close()
+        raise
+    return connected
+
+
 async def connect(
     host: str,
     port: int,
@@ -761,10 +773,14 @@ async def connect(
     tls: ClientTls | None = None,
     connected: socket.socket | None = None,
     advice: Advice = OF_CONFIG_FILE,
+    on_tcp: Callable[[], None] | None = None,
 ) -> BrokerConnection:
     """Opens a connection to one address, sends ApiVersions, and authenticates if credentials are given.
 
     Use `Connector` for a host name that may have several IP addresses.
+
+    Args:
+        on_tcp: called as soon as the TCP connection is open. The host must then be an IP address.
 
     Raises:
         BrokerUnavailable: with the cause, within ``timeout_ms``.
@@ -773,6 +789,9 @@ async def connect(
     connection = BrokerConnection(HostPort(host, port), frame_bytes_max, advice=advice)
     try:
         async with asyncio.timeout(timeout_ms / 1000):
+            if on_tcp is not None:
+                connected = await _open_socket(host, port)
+                on_tcp()
             await connection.open(tls, connected)
             response = await connection.api_versions()
             connection.versions = response.versions

@@ -9,7 +9,7 @@ import asyncio
 import copy
 import shlex
 from collections import deque
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence, Set
 from enum import Enum
 from typing import Final, final
 
@@ -18,6 +18,7 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.runtime.unpatched import time
 from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.addresses.own_addresses import is_own
 from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import (
@@ -25,7 +26,9 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     OTHER_CLUSTER,
     BrokerUnavailable,
     NotLoggedIn,
+    OwnBootstrapServer,
     connect_error,
+    in_time,
 )
 from tidegate.sidecar.net.brokers.staggered import Further, first_success
 from tidegate.sidecar.net.credentials.access import Access
@@ -40,6 +43,7 @@ TCP, TLS, ApiVersions and SCRAM together take seven round trips.
 FRAME_BYTES_MAX: Final = 16 << 20
 NEXT_ADDRESS_S: Final = 0.25
 NEXT_NAME_S: Final = 1.0
+OWN_LOOKUP_MS: Final = 1000
 CONNECTS_MAX: Final = 3
 WINDOW_S: Final = 1.05
 """The time window of the rate limit, in which a `Connector` starts at most `CONNECTS_MAX` connections to one IP address
@@ -81,6 +85,7 @@ class Connector:
         hosts: decides which advertised hosts are allowed.
         timeout_ms: the timeout for opening a connection. The login has a separate timeout of the same length.
         resolver: makes all DNS lookups.
+        own_addresses: the IP addresses and ports on which the sidecar listens. No bootstrap server may lead there.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
@@ -103,6 +108,7 @@ class Connector:
         self.timeout_ms = timeout_ms
         self.frame_bytes_max = frame_bytes_max
         self.resolver = Resolver(timeout_ms)
+        self.own_addresses: Set[tuple[str, int]] = frozenset()
         self._begun: deque[tuple[float, Hashable]] = deque()
         # The servers that have responded, each with its mapped address, which a reload may change.
         self._reached: deque[tuple[HostPort, HostPort | None]] = deque(maxlen=_REACHED_MAX)
@@ -115,7 +121,9 @@ class Connector:
         other.access = access
         return other
 
-    async def connect(self, server: HostPort, addresses: Sequence[HostPort] = ()) -> BrokerConnection:
+    async def connect(
+        self, server: HostPort, addresses: Sequence[HostPort] = (), on_tcp: Callable[[], None] | None = None
+    ) -> BrokerConnection:
         """Opens a connection to a server and logs in.
 
         If `security` enables canonical names, a bootstrap server that fails under its configured name is tried under
@@ -124,20 +132,23 @@ class Connector:
 
         Args:
             addresses: the server's IP addresses to try. By default, the server's name is looked up in DNS.
+            on_tcp: see `open`.
 
         Raises:
             BrokerUnavailable: with the cause; `NotLoggedIn` if only the login has failed.
         """
         addresses = addresses or await self.resolve(server)
         try:
-            return await self._connect_as(server, addresses)
+            return await self._connect_as(server, addresses, on_tcp)
         except BrokerUnavailable as error:
             if not self._may_be_alias(server, error):
                 raise
             return await self._connect_behind_alias(server, addresses, error)
 
-    async def _connect_as(self, server: HostPort, addresses: Sequence[HostPort]) -> BrokerConnection:
-        connection = await self.open(server, addresses)
+    async def _connect_as(
+        self, server: HostPort, addresses: Sequence[HostPort], on_tcp: Callable[[], None] | None = None
+    ) -> BrokerConnection:
+        connection = await self.open(server, addresses, on_tcp=on_tcp)
         try:
             await connection.log_in(self.access.login_at(server.host), self.timeout_ms)
         except BrokerUnavailable as error:
@@ -184,15 +195,43 @@ class Connector:
         """Looks up a server in DNS, and returns the IP addresses and ports to connect to.
 
         Raises:
-            BrokerUnavailable: the name does not resolve, or the host is not allowed.
+            BrokerUnavailable: the name does not resolve, the host is not allowed, or a bootstrap server leads to the
+                sidecar itself (`OwnBootstrapServer`).
         """
         try:
-            return [HostPort(*address) for address in await self.hosts.resolve(server.host, server.port, self.resolver)]
+            found = await self.hosts.resolve(server.host, server.port, self.resolver)
         except TimeoutError as error:
             slow = BrokerUnavailable("timeout", f"DNS did not answer within {self.timeout_ms} ms")
             raise self._with_remedy(slow, server) from error
         except OSError as error:
             raise self._with_remedy(connect_error(error, server.host, None, self.timeout_ms), server) from error
+        if server in self.hosts.bootstrap and any(is_own(self.own_addresses, *address) for address in found):
+            why = (
+                "the address leads to a port of this sidecar; give the address of a Kafka broker in "
+                "cluster.bootstrap_servers (--bootstrap), or let the sidecar listen on another port"
+            )
+            dialled = self.hosts.mapped(server)
+            raise OwnBootstrapServer("connect", why if dialled is None else f"mapped to {dialled}: {why}")
+        return [HostPort(*address) for address in found]
+
+    async def own_bootstrap_servers(self) -> list[str]:
+        """Returns an error message for each bootstrap server that leads to the sidecar itself.
+
+        A server whose DNS lookup takes longer than `OWN_LOOKUP_MS` is left out. `resolve` still refuses that server.
+        """
+        faults = []
+
+        async def check(server: HostPort) -> None:
+            try:
+                async with in_time(OWN_LOOKUP_MS):
+                    await self.resolve(server)
+            except BrokerUnavailable as error:
+                if isinstance(error, OwnBootstrapServer):
+                    faults.append(f"bootstrap server {server}: {error}")
+
+        ports = {port for _, port in self.own_addresses}
+        await asyncio.gather(*(check(at) for at in self.hosts.bootstrap if (self.hosts.mapped(at) or at).port in ports))
+        return sorted(faults)
 
     async def open(
         self,
@@ -200,12 +239,14 @@ class Connector:
         addresses: Sequence[HostPort],
         priority: Priority = Priority.NORMAL,
         further: Further[HostPort] | None = None,
+        on_tcp: Callable[[], None] | None = None,
     ) -> BrokerConnection:
         """Tries the given IP addresses of a server, and returns the first connection that answers ApiVersions. The
         connection is not logged in.
 
         Args:
             further: see `first_success`.
+            on_tcp: called whenever an address has accepted the TCP connection, before TLS and ApiVersions.
 
         Raises:
             BrokerUnavailable: all addresses have failed.
@@ -223,6 +264,7 @@ class Connector:
                 timeout_ms=self.timeout_ms,
                 frame_bytes_max=self.frame_bytes_max,
                 advice=self.access.advice,
+                on_tcp=on_tcp,
             )
 
         connection, failures = await first_success(addresses, attempt, delay_s=NEXT_ADDRESS_S, further=further)

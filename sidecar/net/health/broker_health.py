@@ -65,6 +65,11 @@ class BrokerHealth(HealthWatcher):
             for broker in self._brokers():
                 self._trials.reloaded(broker)
 
+    @property
+    def is_login_rejected(self) -> bool:
+        """Whether the latest test connection to some broker has failed at the login."""
+        return any(fault.is_login for fault in self._trials.faults.values())
+
     def extend(self, reasons: Sequence[str], added_max: int) -> tuple[str, ...]:
         """Returns the messages for the `/readyz` endpoint: first the given ``reasons``, and then at most ``added_max``
         messages about broker problems.

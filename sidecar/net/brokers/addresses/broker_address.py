@@ -20,14 +20,13 @@ stay at the former address. `lookup_schedule` decides the timing. This module op
 import asyncio
 import contextlib
 import math
-import socket
 from collections.abc import Coroutine, Sequence, Set
-from ipaddress import ip_address
 from typing import Any, Final, Protocol, final
 
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers.addresses.lookup_history import LookupHistory
 from tidegate.sidecar.net.brokers.addresses.lookup_schedule import QUICK_LOOKUP_S, LookupSchedule
+from tidegate.sidecar.net.brokers.addresses.own_addresses import is_own
 from tidegate.sidecar.net.brokers.addresses.resolver import is_name
 from tidegate.sidecar.net.brokers.broker_unavailable import AddressForbidden, BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
@@ -45,25 +44,6 @@ MOVE_WAIT_S: Final = 0.5
 
 The wait is limited because a client may be able to use the new address without that check.
 """
-
-
-def is_own(own: Set[tuple[str, int]], host: str, port: int) -> bool:
-    """Returns whether an IP address and port lead to the sidecar itself. ``own`` contains the addresses that the
-    sidecar listens on.
-    """
-    return any(
-        own_port == port and (own_host == host or (ip_address(own_host).is_unspecified and _is_local(host)))
-        for own_host, own_port in own
-    )
-
-
-def _is_local(host: str) -> bool:
-    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as local:
-        try:
-            local.bind((host, 0))
-        except OSError:
-            return False
-    return True
 
 
 class Prober(Protocol):

@@ -6,6 +6,7 @@ A direct client stays with its cluster while it runs, and finds the new cluster 
 brokers that it knows, so by itself it would stay with the old cluster as long as any old broker responds.
 
     a bootstrap name has a new IP address    that address is asked for the cluster id
+    a client arrives at the bootstrap port   each load balancer is asked, if `load_balancers` says that this is due
     SIGHUP                                   every server is asked, because a known address may lead elsewhere by now
     the cluster id differs                   all addresses are asked, and the operator is warned
     all responses have the same new id       the sidecar switches at SIGHUP, or once no client is connected
@@ -31,9 +32,10 @@ from typing import Final, NamedTuple
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers.addresses import lookup_schedule
 from tidegate.sidecar.net.brokers.addresses.resolver import is_name
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, OwnBootstrapServer, in_time
 from tidegate.sidecar.net.brokers.discovery.description import describe, ids_differ
 from tidegate.sidecar.net.brokers.discovery.discovery import Discovery
+from tidegate.sidecar.net.brokers.discovery.load_balancers import LoadBalancers
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 
 log = logging.getLogger("tidegate.discovery")
@@ -60,9 +62,11 @@ LOOKUP_HOLD_S: Final = 0.1
 If the lookup takes longer, the client reaches the old cluster first and is moved to the new cluster afterwards. If an
 earlier check has already found the new cluster at all responding servers, the client waits for up to `HOLD_S` instead.
 """
+CONNECT_HOLD_S: Final = 0.5
+"""The longest time that a new client waits for a load balancer to accept the sidecar's TCP connection."""
 HOLD_S: Final = 3.0
-"""The longest time that new clients wait while the sidecar asks a new IP address for its cluster id, or switches to a
-new cluster.
+"""The longest time that new clients wait while the sidecar asks a new IP address or a load balancer for its cluster id,
+or switches to a new cluster.
 """
 ADDRESSES_MAX: Final = 8
 """The maximum number of IP addresses per bootstrap server that one check asks for the cluster id."""
@@ -78,9 +82,10 @@ class _Occasion(IntEnum):
     """The reason for a check. If several reasons are pending, the highest value wins."""
 
     TIMER = 0
-    LAST_CLIENT = 1
-    FIRST_CLIENT = 2
-    SIGNAL = 3
+    FURTHER_CLIENT = 1
+    LAST_CLIENT = 2
+    FIRST_CLIENT = 3
+    SIGNAL = 4
 
 
 class _Answer(NamedTuple):
@@ -102,6 +107,7 @@ class BootstrapWatch:
         self._members = monitor.cluster.members
         self._discovery = discovery
         self._is_in_use = is_in_use
+        self._balancers = LoadBalancers(monitor)
         self._loop = asyncio.get_running_loop()
 
         # The results of the checks since the sidecar began to serve the cluster `_cluster_id`. `_seen` maps a server
@@ -118,10 +124,12 @@ class BootstrapWatch:
         # The next check.
         self._occasion = _Occasion.TIMER
         self._requested = asyncio.Event()
+        self._asks_balancers = False
         self._next_client_lookup_s = inf
         self._next_question_s = -inf
         self._pause_s = PAUSE_S_MIN
         self._holds_until_s = -inf
+        self._first_client_s = -inf
         self._may_return_until_s = -inf
 
     @property
@@ -139,12 +147,22 @@ class BootstrapWatch:
         """Returns whether a client that has just connected to the sidecar's bootstrap port must wait for a check. The
         wait keeps the client from reaching the old cluster.
 
-        If no other client is connected, this call can also start the check.
+        This call can also start the check. A client waits only for a check that began while no client was connected.
         """
-        now_s = self._loop.time()
-        if now_s >= self._next_client_lookup_s and not self._is_in_use() and self._has_names:
+        now_s, is_in_use = self._loop.time(), self._is_in_use()
+        asks_balancers = self._balancers.is_due(has_clients=is_in_use)
+        if asks_balancers:
+            self._balancers.record_request()
+            self._asks_balancers = True
+            self._request(_Occasion.FURTHER_CLIENT)
+        looks_up = now_s >= self._next_client_lookup_s and not is_in_use and (self._switched or self._has_names)
+        if looks_up or (asks_balancers and not is_in_use):
             self._next_client_lookup_s = inf
-            self._hold(HOLD_S if self._is_unanimous else LOOKUP_HOLD_S)
+            self._first_client_s = now_s
+            if self._is_unanimous:
+                self._hold(HOLD_S)
+            else:
+                self._hold(CONNECT_HOLD_S if self._awaits_balancers else LOOKUP_HOLD_S)
             self._request(_Occasion.FIRST_CLIENT)
         return now_s < self._holds_until_s
 
@@ -152,6 +170,7 @@ class BootstrapWatch:
         """Starts a check because the operator has sent SIGHUP. This check is allowed to switch to the new cluster even
         while clients are connected.
         """
+        self._balancers.forget_rejection()
         self._request(_Occasion.SIGNAL)
 
     def client_left(self, *, by_itself: bool) -> None:
@@ -189,6 +208,10 @@ class BootstrapWatch:
             lookup_schedule.CLIENT_LOOKUP_S if listed.issuperset(self._connector.hosts.bootstrap) else CLIENT_LOOKUP_S
         )
 
+    @property
+    def _awaits_balancers(self) -> bool:
+        return self._asks_balancers and self._balancers.can_move_the_sidecar
+
     def _hold(self, duration_s: float) -> None:
         self._holds_until_s = self._loop.time() + duration_s
 
@@ -197,6 +220,7 @@ class BootstrapWatch:
         await self._discovery.described.wait()
         # Discovery has just found the cluster through these names.
         self._cluster_id = self._members.cluster_id
+        self._balancers.record_request()
         for server, addresses in (await self._look_up()).items():
             for address in addresses:
                 self._remember(_Answer(server, address, self._cluster_id))
@@ -228,22 +252,40 @@ class BootstrapWatch:
             return
         addresses = await self._look_up()
         self._update_switched(addresses)
-        to_ask = addresses if occasion is _Occasion.SIGNAL else self._unseen(addresses)
-        if (to_ask or self._switched) and (occasion is not _Occasion.TIMER or self._claim_periodic_check()):
+        new = addresses if occasion is _Occasion.SIGNAL else self._unseen(addresses)
+        # If a client has arrived during the lookups, the next check asks the load balancers for that client.
+        again = self._take_balancers(addresses, new) if self._occasion < _Occasion.FIRST_CLIENT else {}
+        if (new or again or self._switched) and (
+            occasion is not _Occasion.TIMER or again or self._claim_periodic_check()
+        ):
             if not self._switched:
-                await self._ask_new(to_ask, addresses)
+                await self._ask_for_changes(new, again, addresses)
                 self._update_switched(addresses)
             if self._switched:
                 await self._ask_all(addresses, occasion)
         if (warning := self.warning) is not None:
             self._warn(warning)
 
-    async def _ask_new(self, new: _Addresses, addresses: _Addresses) -> None:
-        """Asks the IP addresses in ``new`` for their cluster id.
+    def _take_balancers(self, addresses: _Addresses, new: _Addresses) -> _Addresses:
+        """Returns the load balancers that a new client has made due, without the IP addresses in ``new``. The next call
+        returns none.
+        """
+        servers = self._balancers.servers() if self._asks_balancers else []
+        self._asks_balancers = False
+        known = {
+            server: [at for at in addresses.get(server, ()) if at not in new.get(server, ())] for server in servers
+        }
+        return {server: found for server, found in known.items() if found}
+
+    async def _ask_for_changes(self, new: _Addresses, again: _Addresses, addresses: _Addresses) -> None:
+        """Asks the IP addresses in ``new``, and the load balancers in ``again``, for their cluster id.
 
         A waiting client keeps waiting only as long as the responses could still lead to a switch of cluster.
         """
-        targets = list(new.items())
+        targets = [*new.items(), *again.items()]
+        can_move = self._balancers.can_move_the_sidecar
+        if all(server in new for server in self._balancers.servers()):
+            self._balancers.record_request()
         if self._loop.time() < self._holds_until_s:
             known = [
                 (server, [at]) for server, found in addresses.items() for at in found if at not in new.get(server, ())
@@ -252,10 +294,12 @@ class BootstrapWatch:
             if not known or any(at not in self._silent for found in new.values() for at in found[:ADDRESSES_MAX]):
                 self._hold(HOLD_S)
                 # Also ask a known address, because one response from the present cluster ends the client's wait.
-                targets += known[:1]
-            else:
+                targets += [target for target in known if target[0] not in again][:1]
+            elif not (again and can_move):
                 self._hold(0)
-        await self._ask(targets)
+        # A load balancer that drops packets must not delay the check for the next client.
+        connect_s = None if new else HOLD_S if can_move else CONNECT_HOLD_S
+        await self._ask(targets, until_moved=True, connect_s=connect_s)
 
     async def _ask_all(self, addresses: _Addresses, occasion: _Occasion) -> None:
         """Requests the cluster id from the IP addresses of all bootstrap servers. If all responses have the same new
@@ -265,6 +309,7 @@ class BootstrapWatch:
         expected to reconnect.
         """
         targets = [(server, [address]) for server, found in addresses.items() for address in found[:ADDRESSES_MAX]]
+        self._balancers.record_request()
         answers = await self._ask(targets)
         self._update_switched(addresses)
         cluster_ids = {answer.cluster_id for answer in answers}
@@ -348,48 +393,73 @@ class BootstrapWatch:
         async def resolve(server: HostPort) -> list[HostPort]:
             try:
                 return await self._connector.resolve(server)
-            except BrokerUnavailable:
+            except BrokerUnavailable as error:
+                if isinstance(error, OwnBootstrapServer):
+                    self._warn(f"bootstrap server {server} is not used: {error}")
                 return []
 
         servers = self._connector.hosts.bootstrap
         results = await asyncio.gather(*map(resolve, servers))
-        return {server: found for server, found in zip(servers, results, strict=True) if found}
+        self._balancers.addresses = {server: found for server, found in zip(servers, results, strict=True) if found}
+        return self._balancers.addresses
 
-    async def _ask(self, targets: Sequence[tuple[HostPort, Sequence[HostPort]]]) -> list[_Answer]:
+    async def _ask(
+        self,
+        targets: Sequence[tuple[HostPort, Sequence[HostPort]]],
+        *,
+        until_moved: bool = False,
+        connect_s: float | None = None,
+    ) -> list[_Answer]:
         """Asks the given bootstrap servers concurrently for their cluster id, and returns the responses.
 
         Each target is a server with a list of IP addresses, and is asked at the first address that responds.
+
+        Args:
+            until_moved: return as soon as a server reports another cluster. The caller then asks all servers anyway,
+                and a client cannot wait twice for a server that does not respond.
+            connect_s: return after this time if no server has accepted the TCP connection.
         """
         answers: list[_Answer] = []
         unanswered = list(targets)
 
+        def is_done() -> bool:
+            return until_moved and any(ids_differ(answer.cluster_id, self._cluster_id) for answer in answers)
+
+        def connected() -> None:
+            if not answers and not deadline.expired():
+                deadline.reschedule(None)
+            if self._loop.time() < self._holds_until_s:
+                self._holds_until_s = max(self._holds_until_s, self._first_client_s + HOLD_S)
+
         async def ask(server: HostPort, addresses: Sequence[HostPort]) -> None:
             try:
-                answer = await self._ask_server(server, addresses[:ADDRESSES_MAX])
+                answer = await self._ask_server(server, addresses[:ADDRESSES_MAX], connected)
             except BrokerUnavailable as error:
                 if error.cause != "timeout":
                     unanswered.remove((server, addresses))
+                if error.cause == "login":
+                    self._balancers.record_rejection()
                 self._warn_of_failure(server, error)
                 return
             unanswered.remove((server, addresses))
             if answer.cluster_id == self._cluster_id and self._occasion < _Occasion.FIRST_CLIENT:
                 self._hold(0)
-            if not answers:
-                deadline.reschedule(self._loop.time() + STRAGGLER_S)
             answers.append(answer)
             self._remember(answer)
+            if (is_done() or len(answers) == 1) and not deadline.expired():
+                deadline.reschedule(self._loop.time() + (0 if is_done() else STRAGGLER_S))
 
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(None) as deadline, asyncio.TaskGroup() as tasks:
+            async with asyncio.timeout(connect_s) as deadline, asyncio.TaskGroup() as tasks:
                 for server, addresses in targets:
                     tasks.create_task(ask(server, addresses))
-        for server, addresses in unanswered:
+        for server, addresses in () if is_done() else unanswered:
             self._silent.extend(addresses[:ADDRESSES_MAX])
             self._warn(f"cannot ask bootstrap server {server} for its cluster id: no response at {addresses[0]}")
         return answers
 
-    async def _ask_server(self, server: HostPort, addresses: Sequence[HostPort]) -> _Answer:
-        with contextlib.closing(await self._connector.connect(server, addresses)) as connection:
+    async def _ask_server(self, server: HostPort, addresses: Sequence[HostPort], on_tcp: Callable[[], None]) -> _Answer:
+        with contextlib.closing(await self._connector.connect(server, addresses, on_tcp)) as connection:
             async with in_time(self._connector.timeout_ms):
                 return _Answer(server, connection.address, (await describe(connection)).cluster_id)
 

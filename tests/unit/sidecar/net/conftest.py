@@ -39,7 +39,7 @@ def network(monkeypatch):
     for module in (broker_connection, broker_probe, discovery):
         monkeypatch.setattr(module, "random", dice)
     sockets = SimpleNamespace(**vars(socket) | {"socket": found.socket})
-    for module in (reachability, upstream):
+    for module in (broker_connection, reachability, upstream):
         monkeypatch.setattr(module, "socket", sockets)
     yield found
     for wire in found.wires:

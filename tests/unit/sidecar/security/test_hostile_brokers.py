@@ -25,7 +25,7 @@ from tests.unit.sidecar.security.hostile import (
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.brokers.addresses.broker_address import is_own
+from tidegate.sidecar.net.brokers.addresses.own_addresses import is_own
 from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -122,6 +122,9 @@ def test_own_addresses_are_recognised_behind_a_wildcard() -> None:
     assert is_own(own, "127.0.0.1", 9093)
     assert not is_own(own, "192.0.2.1", 9092)
     assert not is_own(own, "127.0.0.2", 9093)
+    assert not is_own(own, "::1", 9092), "another program can listen there"
+    assert is_own(own, "0.0.0.0", 9093)
+    assert is_own(own, "::ffff:127.0.0.1", 9093)
 
 
 @pytest.mark.parametrize("host", ["x" * 300, "a..b", "", "nul\0byte"])
