@@ -7,7 +7,7 @@ correct its settings.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from enum import StrEnum
 from typing import Final
 
@@ -15,9 +15,8 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.net.brokers.commands.waiter import no_response
-from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS
+from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS, Connector
 from tidegate.sidecar.survey import ClusterUnreachable, Timeouts, surveying
-from tidegate.sidecar_admin import SidecarAdmin, SidecarUnreachable
 
 TIMEOUT_S: Final = 45.0
 """How long the connection check may take.
@@ -49,23 +48,12 @@ def reach_of(cluster: Cluster) -> Reach:
     return Reach.BROKER if cluster.live else Reach.NOTHING
 
 
-def reach_at(admin: HostPort, token: str | None = None) -> Reach:
-    """Asks the running sidecar's HTTP route `/readyz` for the state of its connection to Kafka: logged in, connected
-    without a login, or not connected.
-
-    This is needed for version 0.4.0 and earlier, which do not pass that information to the new version.
-    """
-    try:
-        _, readiness = SidecarAdmin(str(admin), token).request("/readyz")
-    except SidecarUnreachable:
-        return Reach.NOTHING
-    if not (isinstance(readiness, dict) and readiness.get("ready")):
-        return Reach.NOTHING
-    return Reach.BROKER if readiness.get("guarantee", "none") == "none" else Reach.LOGIN
-
-
 async def connection_fault(
-    config: SidecarConfig, needed: str, brokers: Sequence[HostPort], cluster_id: str | None
+    config: SidecarConfig,
+    needed: str,
+    brokers: Sequence[HostPort],
+    cluster_id: str | None,
+    own_addresses: Set[tuple[str, int]] = frozenset(),
 ) -> str:
     """Tries to connect and log in to Kafka with ``config``. Returns an error message if a required step fails, and
     otherwise an empty string. ``needed`` says what is required: nothing, a connection, or a login too.
@@ -74,10 +62,16 @@ async def connection_fault(
         needed: the `Reach` of the running sidecar.
         brokers, cluster_id: the brokers and the cluster id that the running sidecar knows. They are needed because the
             bootstrap servers may no longer exist.
+        own_addresses: the IP addresses and ports on which the running sidecar listens.
     """
     if needed == Reach.NOTHING:
         return ""
     cluster = config.cluster
+    connector = Connector(cluster.security, bootstrap=cluster.bootstrap_servers, address_map=cluster.address_map)
+    connector.own_addresses = own_addresses
+    if len(faults := await connector.own_bootstrap_servers()) == len(cluster.bootstrap_servers):
+        # The running sidecar would respond there now, but not after the upgrade.
+        return faults[0]
     timeout_ms = max(TIMEOUT_MS, cluster.probe.timeout_ms)
     timeouts = Timeouts(connect_ms=timeout_ms, response_ms=timeout_ms)
     async with surveying(

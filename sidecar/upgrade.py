@@ -8,7 +8,7 @@ Before that, a child process (the trial process) checks that the installed versi
             -> exec, with signals blocked, and with the listening sockets passed as systemd passes them
 
 Different versions communicate through the environment variables, the output line of the trial process, and the names of
-the sockets. None of these may change.
+the sockets. Each release must understand what the release before it sends.
 """
 
 import asyncio
@@ -33,6 +33,7 @@ from tidegate.runtime.http_server import ANY_IPV4, has_ipv6, is_any_ipv6
 from tidegate.runtime.stderr_queue import drain_stderr
 from tidegate.sidecar import systemd, trial_connection
 from tidegate.sidecar.app import App, StartError
+from tidegate.sidecar.net.brokers.addresses.resolver import is_name
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
 from tidegate.sidecar.reloading import SecurityFiles, configured_files
 
@@ -42,7 +43,8 @@ TRIAL_TIMEOUT_S: Final = 60.0
 _TRIAL: Final = "TIDEGATE_UPGRADE_TRIAL"
 """The environment variable that makes `tidegate run` act as the trial process.
 
-Its value lists the ports and addresses of the running sidecar, in the form `FIRST-LAST,HOST:PORT,...`.
+Its value lists the addresses of the running sidecar, in the form `HOST:PORT,...`. Other entries are skipped, because
+release 0.14.0 also sends `PORT-PORT`.
 """
 _BROKERS: Final = "TIDEGATE_UPGRADE_BROKERS"
 """The environment variable that passes the known brokers to the trial process and to the new version.
@@ -128,8 +130,13 @@ def inherited_brokers(config: SidecarConfig) -> list[HostPort]:
     The list is empty if the configured bootstrap servers have changed, because they may now belong to another cluster.
     """
     bootstrap, _, brokers = os.environ.pop(_BROKERS, "").partition(" ")
+    return _addresses_in(brokers) if bootstrap == _comma_separated(config.cluster.bootstrap_servers) else []
+
+
+def _addresses_in(listed: str) -> list[HostPort]:
+    """Returns the entries of a comma-separated list that have the form `HOST:PORT`."""
     found = []
-    for entry in brokers.split(",") if bootstrap == _comma_separated(config.cluster.bootstrap_servers) else ():
+    for entry in listed.split(","):
         with suppress(ValueError):
             found.append(HostPort.parse(entry))
     return found
@@ -177,7 +184,7 @@ async def _run_trial_process(app: App) -> str:
         raise UpgradeRefused(why)
     command, output = _command(), b""
     environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
-    environment[_TRIAL] = ",".join(f"{at.port}-{at.port},{at}" for at in app.addresses())
+    environment[_TRIAL] = _comma_separated(app.addresses())
     environment[_REACH] = trial_connection.reach_of(app.driver.core.cluster)
     environment |= _known_cluster(app)
     pipes = asyncio.subprocess
@@ -236,13 +243,15 @@ def run_trial(config: SidecarConfig) -> None:
     If all checks pass, it prints the line that tells the running sidecar to go on with the upgrade.
 
     Raises:
-        StartError: a port cannot be bound, a file is a pipe, or only the running sidecar can connect.
+        StartError: a port cannot be bound, a file is a pipe, or the running sidecar is too old, or only it can connect.
         config.faults.ConfigError: a configured file cannot be used.
     """
+    if (needed := os.environ.get(_REACH)) is None:
+        raise StartError("the running sidecar is too old for an upgrade with SIGUSR2; restart the sidecar instead")
     if why := _reread_fault(config):
         raise StartError(why)
     without_audit = config.model_copy(update={"logging": config.logging.model_copy(update={"audit_file": None})})
-    files = SecurityFiles(config, former=without_audit)
+    SecurityFiles(config, former=without_audit)
     running = _RunningSidecar(os.environ[_TRIAL])
     binds = {f"listeners[{index}].bind": listener.bind for index, listener in enumerate(config.listeners)}
     admin = config.admin.bind
@@ -261,39 +270,21 @@ def run_trial(config: SidecarConfig) -> None:
                 f"cannot listen on a port from {ports[0]} to {ports[-1]} for each broker: {count} of {brokers} are free"
             )
             raise StartError(f"{why}; change listeners[{index}].node_ports")
-    needed = running.reach(files.admin_token)
-    if why := asyncio.run(trial_connection.connection_fault(config, needed, inherited, inherited_cluster_id())):
+    own = {(at.host, at.port) for at in running.addresses if not is_name(at.host)}
+    if why := asyncio.run(trial_connection.connection_fault(config, needed, inherited, inherited_cluster_id(), own)):
         raise StartError(f"the running sidecar is connected, but the installed version cannot connect: {why}")
     os.write(1, f"{_ACCEPTED}{version('tidegate')}\n".encode())
 
 
 class _RunningSidecar:
-    """The trial process's information about the running sidecar, mainly the addresses on which that sidecar listens.
+    """Tells the trial process which addresses are free, or will be free once the running sidecar has ended.
 
-    The addresses come from the environment variable `_TRIAL`. Earlier versions list only ports there, and no hosts.
+    Attributes:
+        addresses: the addresses on which the running sidecar listens, from the environment variable `_TRIAL`.
     """
 
     def __init__(self, listed: str) -> None:
-        self._ports: list[range] = []
-        self._addresses: list[HostPort] = []
-        for entry in listed.split(","):
-            first, _, last = entry.partition("-")
-            if first.isdecimal() and last.isdecimal():
-                self._ports.append(range(int(first), int(last) + 1))
-            else:
-                with suppress(ValueError):
-                    self._addresses.append(HostPort.parse(entry))
-
-    def reach(self, admin_token: str | None) -> str:
-        """Returns the state of the running sidecar's connection to Kafka, as a value of `Reach`: logged in, connected
-        without a login, or not connected.
-        """
-        if _REACH in os.environ:
-            return os.environ[_REACH]
-        if not self._addresses:
-            return trial_connection.Reach.NOTHING
-        # The first address in the list is the admin listener's.
-        return trial_connection.reach_at(self._addresses[0], admin_token)
+        self.addresses = _addresses_in(listed)
 
     def obstacle(self, address: HostPort) -> str:
         """Tries to bind ``address``. Returns the error message, or an empty string if the new version could listen
@@ -310,9 +301,7 @@ class _RunningSidecar:
         return ""
 
     def _occupies(self, address: HostPort) -> bool:
-        if hosts := [each.host for each in self._addresses if each.port == address.port]:
-            return any(_may_overlap(host, address.host) for host in hosts)
-        return any(address.port in ports for ports in self._ports)
+        return any(at.port == address.port and _may_overlap(at.host, address.host) for at in self.addresses)
 
 
 def _may_overlap(host: str, other: str) -> bool:

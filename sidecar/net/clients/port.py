@@ -68,7 +68,7 @@ class Port:
         if sys.platform == "linux" and not inherited.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
             self.state = PortState.REFUSES
         elif not is_shared:
-            # An earlier version may have set a shorter queue.
+            # If the previous process was killed while this port dropped connections, the queue is still the shortest.
             inherited.listen(_BACKLOG)
 
     def enter(self, state: PortState) -> None:

@@ -9,12 +9,13 @@ from tests.support.fake_login import FakeSasl
 from tests.support.issuer import Issuer
 from tests.support.kdc import REALM, Kdc, accept_kerberos
 from tests.support.sidecar import SidecarProcess
-from tests.support.sidecar_app import running, settings
+from tests.support.sidecar_app import occupied, running, settings
 from tests.unit.sidecar.connections.process import upgraded
 from tests.unit.sidecar.net.credentials.logins import is_served
 from tidegate.config.values import HostPort
-from tidegate.sidecar import trial_connection
-from tidegate.sidecar.trial_connection import Reach, connection_fault, reach_at, reach_of
+from tidegate.sidecar import trial_connection, upgrade
+from tidegate.sidecar.app import StartError
+from tidegate.sidecar.trial_connection import Reach, connection_fault, reach_of
 
 REFUSED = "keeps serving: tidegate: the running sidecar is connected, but the installed version cannot connect"
 
@@ -128,8 +129,32 @@ async def test_known_broker_replaces_bootstrap():
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("sasl", "reach"), [(None, Reach.LOGIN), (FakeSasl(), Reach.BROKER)])
-async def test_readiness_tells_the_reach(sasl, reach):
+async def test_a_running_sidecar_knows_its_reach(sasl, reach):
     async with FakeCluster(sasl=sasl) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()
         assert reach_of(sidecar.app.driver.core.cluster) is reach
-        assert await asyncio.to_thread(reach_at, sidecar.config.admin.bind) is reach
+
+
+def test_refused_if_the_running_sidecar_does_not_tell_its_reach(monkeypatch):
+    monkeypatch.setenv("TIDEGATE_UPGRADE_TRIAL", "19092-19092")
+    with pytest.raises(StartError, match="too old for an upgrade with SIGUSR2; restart the sidecar instead"):
+        upgrade.run_trial(settings("127.0.0.1:1"))
+
+
+async def test_accepts_the_variables_of_the_last_release(monkeypatch, capfd):
+    config = settings("127.0.0.1:1")
+    bind = config.listeners[0].bind
+    monkeypatch.setenv("TIDEGATE_UPGRADE_TRIAL", f"{bind.port}-{bind.port},{bind}")
+    monkeypatch.setenv("TIDEGATE_UPGRADE_REACH", "nothing")
+    with occupied(bind.port):
+        await asyncio.to_thread(upgrade.run_trial, config)
+    assert "accepted by tidegate " in capfd.readouterr().out
+
+
+async def test_the_running_sidecar_is_no_bootstrap_server(monkeypatch):
+    async with FakeCluster() as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
+        await sidecar.ready()
+        monkeypatch.setenv("TIDEGATE_UPGRADE_TRIAL", ",".join(map(str, sidecar.app.addresses())))
+        monkeypatch.setenv("TIDEGATE_UPGRADE_REACH", "login")
+        with pytest.raises(StartError, match="leads to a port of this sidecar"):
+            await asyncio.to_thread(upgrade.run_trial, settings(sidecar.bootstrap))
