@@ -31,7 +31,6 @@ __all__ = [
     "NodeId",
     "NotCaughtUp",
     "Survey",
-    "Surveyor",
     "Timeouts",
     "broker_names",
     "offer_and_verdict",
@@ -41,9 +40,6 @@ __all__ = [
     "verdict_of",
     "wait_caught_up",
 ]
-
-Surveyor = ClusterClient
-"""The name that `ClusterClient` had up to release 0.3."""
 
 
 @contextlib.asynccontextmanager
