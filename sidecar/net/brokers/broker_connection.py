@@ -110,12 +110,14 @@ class Session(NamedTuple):
 
     Attributes:
         credentials: the credentials that `login` provided for the last authentication.
+        lifetime_ms: the session lifetime that the broker has reported; 0 if the session does not expire.
     """
 
     login: Login
     credentials: Credentials | ReplayableLogin
     timeout_ms: int
     tls: ClientTls | None
+    lifetime_ms: int
 
 
 class BrokerConnection(asyncio.Protocol):
@@ -508,7 +510,8 @@ class BrokerConnection(asyncio.Protocol):
             if error.cause != "closed":
                 raise
             raise closed_in_login(current.advice if isinstance(current, Credentials) else None) from error
-        self.session, self._login_s = Session(source, current, timeout_ms, tls), time.monotonic() - began_s
+        self.session = Session(source, current, timeout_ms, tls, lifetime_ms)
+        self._login_s = time.monotonic() - began_s
         self._session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
         self.reauthenticate_after_s = None
         if lifetime_ms > 0 and self.is_open:

@@ -122,6 +122,8 @@ class Channels:
                 priority = Priority.NORMAL if identity in self._tried else Priority.CLIENT
                 self._tried.add(identity)
                 channel = await self._broker.connect(login, lost, priority)
+                if channel.session is not None:
+                    driver.identities.channel_logged_in(identity, channel.session.lifetime_ms)
         except BrokerUnavailable as error:
             driver.log_throttle.log(log, logging.DEBUG, f"{broker_name(self._node_id)}: {error}")
             refusal = f"{broker_name(self._node_id)}: {error}" if error.cause == "login" else ""

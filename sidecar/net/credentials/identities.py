@@ -7,6 +7,9 @@ sidecar assigns to the credentials of such a login.
     another login           clears the identity until the broker has accepted the new login
     the SASL session ends   the identity is cleared, unless the client has logged in again (KIP-368)
 
+SaslAuthenticate v0 does not report the lifetime of the SASL session, although the broker enforces it. For such a
+client, the sidecar uses the lifetime that its own broker connections get with the same credentials.
+
 Clients with the same mechanism and the same message share an identity, and share its broker connections. The messages
 are secrets. They are kept in memory only while a client that has sent them is connected, and are never logged. The core
 sees only the numbers.
@@ -63,11 +66,7 @@ ClientLogin = ReplayableLogin | SharedLogin
 
 _FIRST_VERSION_WITHOUT_RAW_TOKENS: Final = 1
 _FIRST_VERSION_WITH_LIFETIME: Final = 1
-"""The first version of SaslAuthenticate that reports the session lifetime.
-
-With an older version, the sidecar does not know when the client's SASL session ends, so the sidecar's login could
-outlast the client's login.
-"""
+"""The first version of SaslAuthenticate that reports the session lifetime."""
 _SCRAM_SUCCESS: Final = b"v="
 _BOUND_TO_HOST: Final = {
     "AWS_MSK_IAM": "set sasl.mechanism=OAUTHBEARER with IAMOAuthBearerLoginCallbackHandler in the client",
@@ -117,12 +116,17 @@ class _Authentication:
 class _SharedIdentity:
     """An identity, its credentials, and the client connections that have logged in with these credentials.
 
-    A connection whose SASL session expires has a timer for that expiry.
+    Attributes:
+        connections: each connection with the timer for the end of its SASL session, if that session expires.
+        login_times_ms: when each connection has logged in that used SaslAuthenticate v0, and so was told no lifetime.
+        lifetime_ms: the session lifetime on the sidecar's own connections with these credentials; 0 if none is known.
     """
 
     identity: Identity
     login: ClientLogin
     connections: dict[ClientConnection, Timer | None] = field(default_factory=dict)
+    login_times_ms: dict[ClientConnection, float] = field(default_factory=dict)
+    lifetime_ms: int = 0
 
 
 class Identities:
@@ -183,19 +187,41 @@ class Identities:
         authentication.claimed = None
         if authentication.steps:
             return
+        reports_lifetime = request.api_version >= _FIRST_VERSION_WITH_LIFETIME
         if isinstance(step, str):
             authentication.mechanism = step if accepted is not None else None
         elif isinstance(step, bytes) and mechanism in REPLAYABLE_MECHANISMS:
             login = ReplayableLogin(mechanism=mechanism, message=step)
             if accepted is not None and not accepted["auth_bytes"]:
-                self._accepted(connection, login, accepted.get("session_lifetime_ms", 0))
+                self._accepted(connection, login, accepted["session_lifetime_ms"] if reports_lifetime else None)
             elif (known := self._by_login.get(login)) is not None:
                 self.login_refused(known.identity, "the client's broker has rejected it")
-        elif isinstance(step, bytes) and accepted is not None and request.api_version >= _FIRST_VERSION_WITH_LIFETIME:
+        elif isinstance(step, bytes) and accepted is not None and reports_lifetime:
             if mechanism is not None:
                 authentication.claimed = SharedLogin.of(self.own_login, mechanism, step)
             elif claimed is not None and bytes(accepted["auth_bytes"]).startswith(_SCRAM_SUCCESS):
                 self._accepted(connection, claimed, accepted["session_lifetime_ms"])
+
+    def channel_logged_in(self, identity: Identity, lifetime_ms: int) -> None:
+        """Records the session lifetime that a broker has given to the sidecar's connection with the credentials of
+        ``identity``. It applies to the clients that used SaslAuthenticate v0, counted from each client's login.
+
+        If brokers give different lifetimes, the shortest applies. The identity ends in this call if the SASL sessions
+        of all its clients have already expired.
+        """
+        known = self._by_identity.get(identity)
+        if known is None or lifetime_ms <= 0:
+            return
+        # A session ends with its OAuth token at the latest. So a later login gets less time than the clients have got.
+        is_token = isinstance(known.login, ReplayableLogin) and known.login.mechanism == "OAUTHBEARER"
+        if known.lifetime_ms and (is_token or lifetime_ms >= known.lifetime_ms):
+            return
+        known.lifetime_ms = lifetime_ms
+        for connection, login_ms in list(known.login_times_ms.items()):
+            if (left_ms := login_ms + lifetime_ms - self._driver.now_ms()) > 0:
+                self._expire_after(known, connection, left_ms)
+            else:
+                self._clear_identity(connection)
 
     def client_closed(self, connection: ClientConnection) -> None:
         """Removes the login state of a client that has disconnected."""
@@ -240,19 +266,26 @@ class Identities:
         message = bytes(body["auth_bytes"])
         return message if len(message) <= MESSAGE_BYTES_MAX else None
 
-    def _accepted(self, connection: ClientConnection, login: ClientLogin, lifetime_ms: int) -> None:
+    def _accepted(self, connection: ClientConnection, login: ClientLogin, lifetime_ms: int | None) -> None:
         known = self._by_login.get(login)
         if known is None:
             if len(self) >= IDENTITIES_MAX or self._refused_ms.get(_fingerprint(login), 0.0) > self._driver.now_ms():
                 return
             self._last = Identity(self._last + 1)
             known = self._by_login[login] = self._by_identity[self._last] = _SharedIdentity(self._last, login)
-        expiry = (
-            self._call_later(lifetime_ms / 1000, partial(self._clear_identity, connection)) if lifetime_ms > 0 else None
-        )
-        known.connections[connection] = expiry
+        known.connections[connection] = None
+        if lifetime_ms is None:
+            known.login_times_ms[connection] = self._driver.now_ms()
+            lifetime_ms = known.lifetime_ms
+        if lifetime_ms > 0:
+            self._expire_after(known, connection, lifetime_ms)
         self._by_connection[connection] = known
         self._driver.handle(IdentityChanged(connection, known.identity))
+
+    def _expire_after(self, known: _SharedIdentity, connection: ClientConnection, left_ms: float) -> None:
+        if (former := known.connections[connection]) is not None:
+            former.cancel()
+        known.connections[connection] = self._call_later(left_ms / 1000, partial(self._clear_identity, connection))
 
     def _clear_identity(self, connection: ClientConnection) -> None:
         """Clears the identity of a client, so that its metadata reads are no longer rerouted.
@@ -268,6 +301,7 @@ class Identities:
         if known is not None:
             if (expiry := known.connections.pop(connection)) is not None:
                 expiry.cancel()
+            known.login_times_ms.pop(connection, None)
             if not known.connections:
                 self._forget(known)
 
