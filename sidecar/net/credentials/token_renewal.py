@@ -16,16 +16,16 @@ in the background. That other login does not fail just because the fetch for a t
 """
 
 import asyncio
-import concurrent.futures
 import logging
 import math
-import threading
 import time
+import traceback
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from tidegate.config.faults import ConfigError
+from tidegate.runtime.daemon_thread import run_in_daemon_thread
 from tidegate.sidecar.net.credentials.sasl import LoginFailed
 
 log = logging.getLogger("tidegate.access")
@@ -231,16 +231,18 @@ class TokenRenewal:
 def in_thread(fetch: Callable[[], Fetched]) -> asyncio.Future[Fetched]:
     """Runs ``fetch`` in a new daemon thread, and returns a future for its result.
 
-    The event loop's executor is not used, because the process could then not exit while an issuer hangs.
+    The event loop's executor is not used, because the process could then not exit while an issuer hangs. The
+    future raises only `NoToken` or `ConfigError`.
     """
-    result: concurrent.futures.Future[Fetched] = concurrent.futures.Future()
-    result.set_running_or_notify_cancel()
 
-    def run() -> None:
+    def run() -> Fetched:
         try:
-            result.set_result(fetch())
-        except (NoToken, ConfigError) as error:
-            result.set_exception(error)
+            return fetch()
+        except (NoToken, ConfigError):
+            raise
+        except Exception as error:  # noqa: BLE001 - the libraries of AWS and Kerberos may raise anything
+            # The exception's text may contain a secret.
+            place = traceback.extract_tb(error.__traceback__)[-1]
+            raise NoToken(f"unexpected {type(error).__name__} in {place.filename}, line {place.lineno}") from None
 
-    threading.Thread(target=run, name="tidegate token", daemon=True).start()
-    return asyncio.wrap_future(result)
+    return asyncio.wrap_future(run_in_daemon_thread("tidegate token", run))

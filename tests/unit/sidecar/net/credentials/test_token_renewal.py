@@ -187,9 +187,26 @@ async def test_a_fetch_does_not_keep_the_process_alive_and_may_end_after_it_was_
         threads.append(threading.current_thread())
         goes_on.wait()
 
-    in_thread(fetch).cancel()
+    fetching = in_thread(fetch)
     await until(lambda: threads)
+    fetching.cancel()
     await asyncio.sleep(0)
     goes_on.set()
     threads[0].join()
     assert threads[0].daemon
+
+
+@pytest.mark.parametrize("kind", [KeyError, TimeoutError])
+async def test_an_unexpected_exception_is_reported_without_its_text(kind, monkeypatch):
+    monkeypatch.setattr(token_renewal, "in_thread", in_thread)
+
+    def fetch():
+        raise kind("secret")
+
+    renewal = TokenRenewal(fetch)
+    try:
+        with pytest.raises(LoginFailed, match=f"no OAuth token: unexpected {kind.__name__} in .*, line") as caught:
+            await renewal.token()
+    finally:
+        renewal.close()
+    assert "secret" not in str(caught.value)
