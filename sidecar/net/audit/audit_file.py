@@ -1,6 +1,9 @@
 """Writes lines to the file of the audit log, and supports log rotation.
 
 The file may be renamed at any time, for example by logrotate. The next line then goes to a new file.
+
+If the disk is still full when the file is closed, the file can end with half a line. Whoever opens the file next ends
+that line first, so that the next event can be parsed.
 """
 
 import os
@@ -28,6 +31,7 @@ class AuditFile:
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._has_written = False
         try:
             self._file = _open_for_appending(path)
         except OSError as error:
@@ -44,7 +48,10 @@ class AuditFile:
             self._reopen_if_moved()
         finally:
             # If a new file cannot be opened, at least write the lines to the renamed file.
-            self._file.write(lines)
+            # Not checked when the file is opened, because at a reload the former `AuditFile` may still end its line.
+            needs_newline = not self._has_written and _ends_within_a_line(self._path)
+            self._file.write(b"\n" + lines if needs_newline else lines)
+            self._has_written = True
             self._file.flush()
 
     def close(self) -> None:
@@ -62,6 +69,17 @@ class AuditFile:
         new = _open_for_appending(self._path)
         self.close()
         self._file = new
+        self._has_written = False
+
+
+def _ends_within_a_line(path: Path) -> bool:
+    """Returns whether ``path`` is a readable regular file whose last byte is not a newline."""
+    with suppress(OSError):
+        if path.is_file() and path.stat().st_size:
+            with path.open("rb") as file:
+                file.seek(-1, os.SEEK_END)
+                return file.read(1) != b"\n"
+    return False
 
 
 def _open_for_appending(path: Path) -> BinaryIO:

@@ -4,7 +4,8 @@ ports stay the same after a restart.
     {"version": 1, "listeners": {"default": {"1": 19101, "2": 19102}}}
 
 The file is replaced atomically, so a crash leaves either the old file or the new file. An unreadable file is renamed,
-never overwritten. Errors are logged, and the sidecar runs without the file.
+never overwritten. Errors are logged, and the sidecar keeps running. A failed write is repeated every `RETRY_S`, and at
+the shutdown.
 """
 
 import asyncio
@@ -25,6 +26,7 @@ log = logging.getLogger("tidegate.app")
 
 STATE_BYTES_MAX: Final = 1 << 20
 FLUSH_TIMEOUT_S: Final = 2.0
+RETRY_S: Final = 5.0
 _VERSION: Final = 1
 _NODE_ID_MAX: Final = 2**31 - 1
 BACKUP_SUFFIX: Final = ".unreadable"
@@ -52,6 +54,8 @@ class StateFile:
         self._keep_backup = False
         self._writing: asyncio.Task[None] | None = None
         self._is_changed = False
+        self._fault = ""
+        self._retry: asyncio.TimerHandle | None = None
         if path is None:
             return
         if os.path.exists(path) and not os.path.isfile(path):
@@ -78,14 +82,26 @@ class StateFile:
             self._writing = asyncio.get_running_loop().create_task(self._write_changes(self._path))
 
     async def flush(self, timeout_s: float = FLUSH_TIMEOUT_S) -> None:
-        """Waits until all changes are written to the file, but at most for ``timeout_s``."""
+        """Waits until all changes are written to the file, but at most for ``timeout_s``. If the last write has failed,
+        this makes one last attempt.
+        """
+        if self._fault:
+            self.changed()
         if self._writing is not None:
             await asyncio.wait([self._writing], timeout=timeout_s)
+        self._cancel_retry()
+
+    def _cancel_retry(self) -> None:
+        if self._retry is not None:
+            self._retry.cancel()
 
     async def _write_changes(self, path: Path) -> None:
+        self._cancel_retry()
         while self._is_changed:
             self._is_changed = False
             await self._write(path)
+        if self._fault:
+            self._retry = asyncio.get_running_loop().call_later(RETRY_S, self.changed)
 
     async def _write(self, path: Path) -> None:
         # The ports of listeners that are no longer configured are kept, in case these listeners are configured again.
@@ -94,12 +110,16 @@ class StateFile:
         try:
             await asyncio.wrap_future(run_in_daemon_thread("tidegate state", work))
         except OSError as error:
-            log.warning(
-                "state_file %s cannot be written: %s; brokers may get other ports after a restart",
-                self._path,
-                error.strerror or error,
-            )
+            fault = error.strerror or type(error).__name__
+            if fault != self._fault:
+                log.warning(
+                    "state_file %s cannot be written: %s; brokers may get other ports after a restart", path, fault
+                )
+            self._fault = fault
         else:
+            if self._fault:
+                log.info("state_file %s has been written", path)
+            self._fault = ""
             self._keep_backup = False
 
 

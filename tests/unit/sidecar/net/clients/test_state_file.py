@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, until
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.clients import state_file as state
 
@@ -183,6 +183,33 @@ async def test_a_file_that_cannot_be_written_is_only_logged(tmp_path, caplog):
     assert caplog.messages == [
         f"state_file {path} cannot be written: No such file or directory; brokers may get other ports after a restart"
     ]
+
+
+async def after_a_failed_write(path, caplog):
+    """Returns a `StateFile` that could not write its file, but could now."""
+    file = state.StateFile(path)
+    file.ports["a"] = SimpleNamespace(assigned={1: 7})
+    file.changed()
+    await until(lambda: "cannot be written" in caplog.text)
+    path.parent.mkdir()
+    return file
+
+
+async def test_a_failed_write_is_repeated_at_the_shutdown(tmp_path, caplog):
+    path = tmp_path / "later" / "state.json"
+    file = await after_a_failed_write(path, caplog)
+    await file.flush(PATIENCE_S)
+    assert state.read(path) == {"a": {1: 7}}
+
+
+async def test_a_failed_write_is_repeated_without_a_further_change(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(state, "RETRY_S", 0.001)
+    path = tmp_path / "later" / "state.json"
+    file = await after_a_failed_write(path, caplog)
+    await until(path.exists)
+    await file.flush(PATIENCE_S)
+    assert state.read(path) == {"a": {1: 7}}
+    assert caplog.text.count("cannot be written") == 1
 
 
 async def test_slow_disk_blocks_nothing(tmp_path, monkeypatch):
