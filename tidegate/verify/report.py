@@ -28,11 +28,12 @@ _WAIT_FOR_TOPIC: Final = "run `tidegate wait --topic NAME` after you create a to
 _WAIT_ADVICE: Final = {
     ClusterSupport.HEAD: "run `tidegate wait` after each change.",
     ClusterSupport.POSITIONS: (
-        f"{_WAIT_FOR_TOPIC} Without DescribeQuorum, `wait` cannot read the latest committed offset of the metadata "
-        "log, so it may miss other kinds of changes that no broker has applied yet."
+        f"{_WAIT_FOR_TOPIC} After other changes, run `tidegate wait --require-guarantee degraded`, which misses a "
+        "change that no broker has yet. Without DescribeQuorum, `wait` exits with 1 if it has neither option."
     ),
     ClusterSupport.NOTHING: (
-        f"{_WAIT_FOR_TOPIC} These brokers report no metadata offsets, so `wait` cannot check other changes here."
+        f"{_WAIT_FOR_TOPIC} These brokers report no metadata offsets, so `wait` cannot check other changes here, "
+        "and exits with 1 if it has no option."
     ),
     ClusterSupport.UNKNOWN: f"{_WAIT_FOR_TOPIC} Run `tidegate lag` to see whether `wait` can check other changes here.",
 }

@@ -104,6 +104,7 @@ def test_producer_starts_after_new_password(still_kafka, topic_name):
 
 
 def test_wait_effective_needs_a_proof(still_kafka):
-    tidegate.wait(still_kafka.bootstrap)
+    (unproven,) = tidegate.wait(still_kafka.bootstrap).unproven
+    assert "none was written for 3 s" in unproven
     with pytest.raises(TimeoutError, match="may not have applied the last change yet"):
         tidegate.wait(still_kafka.bootstrap, effective=True, timeout_s=5)

@@ -44,6 +44,7 @@ def test_plain_wait_needs_the_full_guarantee(offer):
     assert ("`tidegate wait`" in advice) is (offer is ClusterSupport.HEAD)
     assert ("`tidegate wait --topic NAME`" in advice) is (offer is not ClusterSupport.HEAD)
     assert ("cannot check other changes" in advice) is (offer is ClusterSupport.NOTHING)
+    assert ("`tidegate wait --require-guarantee degraded`" in advice) is (offer is ClusterSupport.POSITIONS)
 
 
 def test_advice_after_a_quota():
