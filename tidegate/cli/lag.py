@@ -28,8 +28,10 @@ from tidegate.sidecar.survey import (
     BrokerPosition,
     ClusterClient,
     ClusterUnreachable,
+    Delays,
     NoHead,
     Survey,
+    delays_and_verdict,
     overdue_line,
     surveying_cluster,
     verdict_of,
@@ -61,11 +63,11 @@ def lag(
 
     The command asks the cluster directly, so you need no sidecar. For each broker, it prints the
     metadata offset, which says how far the broker has got in Kafka's metadata log. It also prints how
-    many committed records of that log the broker still lacks. For this number, you need the permission
-    Describe on the cluster.
+    many committed records of that log the broker still lacks, and how long after the fastest broker it
+    gets the next record. For these numbers, you need the permission Describe on the cluster.
 
     A verdict follows the table. It says which guarantee Tidegate can give on this cluster with your
-    permissions, and names any broker that is too far behind. The exit code is 3 if no broker responds.
+    permissions, and names any broker that is late. The exit code is 3 if no broker responds.
 
     \b
     Example:
@@ -90,6 +92,10 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
             return UNREACHABLE
         if as_json:
             click.echo(json.dumps(as_object(survey)))
+        elif survey.answered and not isinstance(survey.head, NoHead):
+            delays, verdict = await delays_and_verdict(client, survey, DEFAULT_WAIT_MS)
+            create_console().print(_page(survey, delays))
+            click.echo("\n".join(["", *verdict]))
         else:
             create_console().print(_page(survey))
             if survey.answered:
@@ -159,7 +165,7 @@ def _broker(survey: Survey, position: BrokerPosition) -> dict[str, Any]:
     return broker if position.reason is None else {**broker, "reason": position.reason}
 
 
-def _page(survey: Survey) -> Group:
+def _page(survey: Survey, delays: Delays | None = None) -> Group:
     match survey.head:
         case NoHead(reason=reason):
             title = f"the latest committed offset of the metadata log is unknown: {reason}"
@@ -168,7 +174,7 @@ def _page(survey: Survey) -> Group:
                 f"the latest committed offset of the metadata log is {head.offset} (leader epoch {head.leader_epoch})"
             )
     table = Table(box=None, pad_edge=False)
-    for name in ("broker", "address", "metadata offset", "records behind"):
+    for name in ("broker", "address", "metadata offset", "records behind", *(["delay"] if delays else [])):
         if name == "address":
             table.add_column(name, overflow="fold")
         else:
@@ -186,10 +192,17 @@ def _page(survey: Survey) -> Group:
             Text(one_line(str(HostPort(position.host, position.port)))),
             _number(position.offset),
             _number(survey.lag_records(position)),
+            *([_delay(delays.get(position.node_id))] if delays else []),
             *([state] if survey.fenced else []),
             *([Text(one_line(position.reason))] if position.reason else []),
         )
     return Group(Text(title), table)
+
+
+def _delay(delay_ms: float | None) -> str:
+    if delay_ms is None:
+        return "-"
+    return f"> {DEFAULT_WAIT_MS / 1000:g} s" if delay_ms == math.inf else f"{delay_ms:.0f} ms"
 
 
 def _number(value: int | None) -> str:

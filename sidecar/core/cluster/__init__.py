@@ -19,6 +19,6 @@ Read `view` first, which has the values that routing uses, and then `state`. Eac
     whether a broker has applied a write  checks
     explanations for users                support, guarantee, error_names
     whether new connections work          new_connections, certificate_expiry
-    `tidegate lag` and `tidegate wait`    survey, catching_up, topic_readiness
+    `tidegate lag` and `tidegate wait`    survey, delays, catching_up, topic_readiness
     identifiers                           ids
 """

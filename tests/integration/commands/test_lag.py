@@ -115,6 +115,11 @@ def test_head_and_positions_of_a_healthy_cluster(kafka: KafkaCluster) -> None:
         assert broker["offset"] >= found["head"]["offset"]
 
 
+def test_the_verdict_names_a_late_broker(kafka: KafkaCluster) -> None:
+    kafka.lag(900)
+    assert f"Late: broker {kafka.lagging_broker} gets metadata changes" in run(kafka.bootstrap).stdout
+
+
 def test_broker_without_new_metadata_lags_by_the_written_records(
     kafka: KafkaCluster, admin: AdminClient, topic_name: str
 ) -> None:

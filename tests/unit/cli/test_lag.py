@@ -25,7 +25,9 @@ pytestmark = pytest.mark.usefixtures("patient")
 
 
 @pytest.fixture
-async def cluster() -> AsyncIterator[FakeCluster]:
+async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeCluster]:
+    """The log stands still unless a test moves it, so `lag` does not wait for a record."""
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.commands.record_timer.NEXT_RECORD_S", 0)
     async with FakeCluster(2) as cluster:
         yield cluster
 
@@ -99,6 +101,15 @@ async def test_table(cluster, monkeypatch):
         ["1", first, "101", "0"],
         ["2", second, "100", "1"],
     ]
+
+
+async def test_table_has_the_delay_behind_the_fastest_broker(cluster, monkeypatch):
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.commands.record_timer.NEXT_RECORD_S", PATIENCE_S)
+    monkeypatch.setattr("tidegate.cli.lag.DEFAULT_WAIT_MS", 100)
+    keep_moving(cluster, seen_by=(1,))
+    result = await lag("--bootstrap", bootstrap(cluster))
+    _, heading, first, second = result.stdout.partition("\n\n")[0].splitlines()
+    assert (heading.split()[-1], first.split()[-2:], second.split()[-3:]) == ("delay", ["0", "ms"], [">", "0.1", "s"])
 
 
 async def test_table_has_reasons_for_unknown_values(cluster: FakeCluster) -> None:
