@@ -165,7 +165,7 @@ class Direct:
         in `bootstrap`.
         """
         known = split_brokers(self.bootstrap) if self._were_given else client.brokers
-        names_brokers = check_brokers(client, known, were_given=self._were_given)
+        names_brokers = check_brokers(client, known)
         return dict(client.given) if names_brokers else client.with_brokers(bootstrap)
 
 
@@ -207,7 +207,7 @@ class ThroughRunning:
         """Returns a copy of the client's options in which the bootstrap servers are replaced by `bootstrap`, the
         sidecar's address.
         """
-        if check_brokers(client, self._known, were_given=True) and client.uses_tls and not self._takes_tls:
+        if check_brokers(client, self._known) and client.uses_tls and not self._takes_tls:
             raise ValueError(
                 f"{client.dialect.protocol} asks for TLS, but the running sidecar takes clients without TLS; "
                 "give its listener a certificate, or turn TLS off in this client"
@@ -245,7 +245,7 @@ class ThroughChild:
         """
         self._child.read_mailbox()
         lends_identity = self._arguments.lends_identity
-        names_brokers = check_brokers(client, self._known, were_given=self._first is None)
+        names_brokers = check_brokers(client, self._known)
         if client.brokers and client.brokers != self._checked_brokers and not client.uses_tls:
             self._checked_brokers = client.brokers
             warn_of_tls_prefix(client.brokers_option, client.brokers, self._fingerprints["protocol"][0])

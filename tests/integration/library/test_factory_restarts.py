@@ -90,7 +90,8 @@ def test_missing_file_is_logged_once(cluster, folder, caplog):
 
 
 @pytest.mark.ci
-def test_settings_of_0_10_0_are_accepted(cluster):
+def test_settings_of_the_last_release_are_accepted(cluster):
+    """A program that was started before an upgrade starts the new version's process."""
     login = security(cluster.authority.ca_file)
     settings = {
         "parent": os.getpid(),
@@ -99,16 +100,19 @@ def test_settings_of_0_10_0_are_accepted(cluster):
         "timeout_s": 30.0,
         "first_port": None,
         "checks_head": True,
+        "lender": None,
+        "pauses_logins": False,
+        "secret_channel": None,
+        "mailbox": None,
     }
     command = [sys.executable, "-P", "-m", "tidegate.child_sidecar"]
     for _ in ("the first process", "its replacement"):
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
             print(json.dumps(settings), file=child.stdin, flush=True)
-            with child.stdout:
-                report = json.loads(child.stdout.readline())
+            report = json.loads(child.stdout.readline())
             assert report.keys() == {"bootstrap", "admin", "brokers", "fingerprints", "user", "why_no_head"}
             client = login | {"security.protocol": "SASL_PLAINTEXT", "bootstrap.servers": report["bootstrap"]}
             assert cluster.shows_own_topic(AdminClient(client))
             print(file=child.stdin, flush=True)
         assert child.returncode == 0
-        settings["first_port"] = int(report["bootstrap"].rpartition(":")[2])
+        settings |= {"first_port": int(report["bootstrap"].rpartition(":")[2]), "timeout_s": None}

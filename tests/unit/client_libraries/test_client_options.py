@@ -266,7 +266,8 @@ def test_empty_store_leaves_options_unchanged(library, options, brokers):
         assert sidecars() == []
 
 
-def test_alias_of_brokers_is_still_replaced(caplog):
+def test_alias_of_brokers_must_name_a_broker_of_the_factory():
     with Factory(ConsistencyContextStore.empty(), BROKERS) as factory:
-        assert copy_of(factory, {"metadata.broker.list": "127.0.0.1:10"}) == {"bootstrap.servers": BROKERS}
-    assert "metadata.broker.list names none of this factory's brokers, and is ignored" in caplog.text
+        assert copy_of(factory, {"metadata.broker.list": BROKERS}) == {"metadata.broker.list": BROKERS}
+        with pytest.raises(ValueError, match=r"metadata\.broker\.list names none of this factory's brokers"):
+            copy_of(factory, {"metadata.broker.list": "127.0.0.1:10"})

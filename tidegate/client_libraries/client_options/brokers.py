@@ -9,16 +9,9 @@ from tidegate.client_libraries.client_options.reading import ClientOptions, uses
 log = logging.getLogger("tidegate.factory")
 
 
-def check_brokers(client: ClientOptions, known: Collection[str], *, were_given: bool) -> bool:
+def check_brokers(client: ClientOptions, known: Collection[str]) -> bool:
     """Checks that at least one of the client's bootstrap servers is in `known`, the list of the factory's brokers.
-    Raises `ValueError` if the check fails. Returns True if the check passes, and False if the client sets no bootstrap
-    servers.
-
-    With `were_given`, unknown brokers in librdkafka's alias `metadata.broker.list` only cause a warning, and the result
-    is False.
-
-    Args:
-        were_given: whether the known brokers come from the factory's arguments, and not from its first client.
+    Returns True if the check passes, and False if the client sets no bootstrap servers.
 
     Raises:
         ValueError: the client lists brokers, but none of them is in `known`.
@@ -27,12 +20,10 @@ def check_brokers(client: ClientOptions, known: Collection[str], *, were_given: 
         return False
     if not set(client.brokers).isdisjoint(known) or _normalized(client.brokers) & _normalized(known):
         return True
-    fault = f"{client.brokers_option} names none of this factory's brokers"
-    if were_given and client.dialect.brokers[0] not in client.given:
-        # Earlier releases ignored the value of librdkafka's alias, so it must not become an error.
-        log.warning("%s, and is ignored", fault)
-        return False
-    raise ValueError(f"{fault}: name one of them, leave the option out, or use another factory for another cluster")
+    raise ValueError(
+        f"{client.brokers_option} names none of this factory's brokers: name one of them, leave the option out, or "
+        "use another factory for another cluster"
+    )
 
 
 def warn_of_tls_prefix(option: str, brokers: Iterable[str], protocol: str | None) -> None:
