@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Container
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from tidegate.child_sidecar import NotReady
 from tidegate.config.sidecar import Section, SidecarConfig
@@ -12,11 +12,15 @@ from tidegate.runtime.free_ports import LOOPBACK, free_ports
 from tidegate.runtime.required_guarantee import GuaranteeTooLow, shortfall
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.core.cluster.guarantee import no_head
+from tidegate.sidecar.core.cluster.ids import broker_names
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
+from tidegate.sidecar.core.routing.writes.final_wait import WAIT_MS_MAX
 from tidegate.sidecar.net.clients.sockets import Sockets
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.survey import surveying_cluster, wait_caught_up
+
+T = TypeVar("T")
 
 NODE_PORTS: Final = 99
 """The minimum number of ports that are reserved for brokers. It equals the default of a listener."""
@@ -148,16 +152,43 @@ def why_no_login(app: App) -> str | None:
     return None if has_logged_in(app) else next(iter(app.driver.core.cluster.obstacles.refused_logins.values()), None)
 
 
-async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Task[None], drain_ms: int) -> None:
+def why_unconfirmed(app: App, no_login: str | None) -> str | None:
+    """Returns why the next step of a script cannot rely on the program's writes, and the remedy. Returns None if it
+    can. Call this after a strict wait of `serve_until`.
+
+    `no_login` is the result of `why_no_login` at the start.
+    """
+    gate = app.driver.core.gate
+    if no_login and not has_logged_in(app) and gate.barrier.has_seen_write:
+        return (
+            "its metadata changes are not confirmed, because the sidecar has never logged in to the brokers. "
+            f"Pass a login with --command-config FILE. The cause: {no_login}"
+        )
+    if node_ids := gate.final_wait.failed_at:
+        return (
+            f"after {WAIT_MS_MAX // 1000} s its metadata changes are not known to be applied on "
+            f"{broker_names(node_ids)}. Run `tidegate wait` before you rely on them"
+        )
+    return None
+
+
+async def serve_until(
+    ended: asyncio.Future[T],
+    app: App,
+    running: asyncio.Task[None],
+    drain_ms: int,
+    is_strict: Callable[[T], bool] = lambda _: False,
+) -> None:
     """Waits for the future `ended`, and then shuts the sidecar down gracefully. `ended` is done when the program that
     uses the sidecar has ended.
 
     Args:
         drain_ms: how long the sidecar still serves clients that are connected after the program has ended.
+        is_strict: takes the result of `ended`, and returns whether the `FinalWait` is strict.
     """
     await asyncio.wait((ended, running), return_when=asyncio.FIRST_COMPLETED)
     if not running.done():
-        app.driver.handle(ProgramEnded())
+        app.driver.handle(ProgramEnded(is_strict(ended.result())))
     # The sidecar's core has a timeout for this wait.
     while app.driver.core.gate.final_wait.is_waiting and not running.done():
         await asyncio.wait((running,), timeout=READY_INTERVAL_S)

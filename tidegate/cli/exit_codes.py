@@ -11,6 +11,8 @@ USAGE: Final = 2
 """The command line or the configuration is invalid."""
 UNREACHABLE: Final = 3
 """The cluster or sidecar is unreachable."""
+UNCONFIRMED: Final = 4
+"""The COMMAND of `tidegate run -- COMMAND` has succeeded, but some brokers may lack its metadata changes."""
 COMMAND_NOT_EXECUTABLE: Final = 126
 COMMAND_NOT_FOUND: Final = 127
 """`tidegate run -- COMMAND` did not find COMMAND. Shells use the same codes, 126 and 127."""

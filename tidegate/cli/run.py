@@ -99,7 +99,7 @@ def run(
     command gets the sidecar's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap} in its
     arguments. The command starts when the cluster responds, and when --brokers and --require-guarantee
     are met. `run` exits with the command's exit code, after every live broker has applied the
-    command's changes.
+    command's changes. If the command has succeeded, but that cannot be confirmed, `run` exits with 4.
 
     \b
     Example:

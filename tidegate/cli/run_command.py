@@ -3,7 +3,7 @@ command are two child processes of the main process.
 
 The main process first forks the sidecar, and then the command (see `run_signals`). When the command has exited, the
 sidecar shuts down gracefully. Only then does the main process exit, with the command's exit code or signal. So the next
-step of a script can rely on the command's metadata changes.
+step of a script can rely on the command's metadata changes. If it cannot, `UNCONFIRMED` replaces the exit code 0.
 """
 
 import asyncio
@@ -22,8 +22,8 @@ import click
 import uvloop
 
 from tidegate import child_sidecar
-from tidegate.child_sidecar.starting import serve_until
-from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, DONE, NO, UNREACHABLE, USAGE
+from tidegate.child_sidecar.starting import serve_until, why_no_login, why_unconfirmed
+from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, DONE, NO, UNCONFIRMED, UNREACHABLE, USAGE
 from tidegate.cli.run_signals import exit_like_child, release_input_and_output, run_child
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import SidecarConfig
@@ -39,11 +39,13 @@ log = logging.getLogger("tidegate.run")
 PLACEHOLDER: Final = "{bootstrap}"
 DRAIN_MS: Final = 2000
 """How long the sidecar keeps serving clients that are still connected after the command has exited."""
-_HAS_RUN: Final = b"."
-"""The byte that tells the sidecar process that the command has run and exited.
+_SUCCEEDED: Final = b"+"
+_FAILED: Final = b"-"
+"""The two bytes that tell the sidecar process how the command has exited.
 
-If the socket closes without this byte, the command could not be started, or the main process was killed.
+If the socket closes without one of them, the command could not be started, or the main process was killed.
 """
+_BUT: Final = "the command itself has succeeded, but"
 
 Start: TypeAlias = Callable[[], Coroutine[Any, Any, tuple[App, asyncio.Task[None]]]]
 """The function `child_sidecar.starting.start` with all its arguments."""
@@ -71,7 +73,11 @@ def run_command(command: Sequence[str], start: Start) -> int:
             return code if code > 0 else UNREACHABLE
         sidecar = _SidecarProcess(pid, ours)
         code = run_child(partial(_exec_command, command, bootstrap), sidecar.record_child_exit)
-        sidecar.shut_down(has_run=code != COMMAND_NOT_EXECUTABLE)
+        sidecar.shut_down({DONE: _SUCCEEDED, COMMAND_NOT_EXECUTABLE: b""}.get(code, _FAILED))
+    if code == DONE and sidecar.exit_code != DONE:
+        if sidecar.exit_code != UNCONFIRMED:
+            _print_error(f"{_BUT} the sidecar has died. Run `tidegate wait` before you rely on the command's changes")
+        return UNCONFIRMED
     return exit_like_child(code)
 
 
@@ -95,35 +101,39 @@ def _print_error(text: str) -> None:
 
 @final
 class _SidecarProcess:
-    """The main process's handle for the child process that runs the sidecar."""
+    """The main process's handle for the child process that runs the sidecar.
+
+    Attributes:
+        exit_code: None while the process runs, and -N if signal N has killed it.
+    """
 
     def __init__(self, pid: int, connection: socket.socket) -> None:
         self._pid = pid
         self._connection = connection
-        self._has_ended = False
+        self.exit_code: int | None = None
 
     def record_child_exit(self, pid: int, code: int) -> None:
-        """Records that the sidecar process has exited, and prints an error if the exit code `code` is not 0. Does
-        nothing if `pid` is not the process id of the sidecar.
+        """Records that the sidecar process has exited, and prints an error if it has died. Does nothing if `pid` is not
+        the process id of the sidecar.
         """
-        if pid == self._pid and not self._has_ended:
-            self._has_ended = True
-            if code != DONE:
+        if pid == self._pid and self.exit_code is None:
+            self.exit_code = code
+            if code not in (DONE, UNCONFIRMED):
                 how = f"exit code {code}" if code > 0 else f"signal {-code}"
                 _print_error(
                     f"the sidecar has died ({how}): the command's clients cannot reach Kafka, "
                     "and some brokers may not have applied its changes yet"
                 )
 
-    def shut_down(self, *, has_run: bool) -> None:
+    def shut_down(self, result: bytes) -> None:
         """Tells the sidecar to stop, and waits until the sidecar process has exited. If the sidecar does not stop in
-        time, its process is killed.
+        time, its process is killed. `result` says how the command has exited.
         """
-        if self._has_ended:
+        if self.exit_code is not None:
             return
         self._connection.settimeout(child_sidecar.END_TIMEOUT_S)
         try:
-            self._connection.sendall(_HAS_RUN if has_run else b"")
+            self._connection.sendall(result)
             self._connection.shutdown(socket.SHUT_WR)
             self._connection.recv(1)
         except TimeoutError:
@@ -143,23 +153,31 @@ def _run_sidecar(start: Start, parent: socket.socket) -> int:
     try:
         with queued_stderr():
             logs.configure("warning", "text", sys.stderr)
-            uvloop.run(_serve(start, parent))
+            doubt = uvloop.run(_serve(start, parent))
     except (StartError, GuaranteeTooLow, NotCaughtUp, ConnectionError) as error:
         _print_error(f"the command was not started: {error}")
         if isinstance(error, GuaranteeTooLow | NotCaughtUp):
             return NO
         return USAGE if isinstance(error, StartError) else UNREACHABLE
+    if doubt is not None:
+        _print_error(f"{_BUT} {doubt}")
+        return UNCONFIRMED
     return DONE
 
 
-async def _serve(start: Start, parent: socket.socket) -> None:
+async def _serve(start: Start, parent: socket.socket) -> str | None:
+    """Runs the sidecar until the command has exited. If the command has succeeded, but the next step cannot rely on its
+    changes, returns the reason and the remedy.
+    """
     parent.setblocking(False)
     ended = asyncio.create_task(_wait_for_command(parent))
     starting = asyncio.create_task(start())
     await asyncio.wait((starting, ended), return_when=asyncio.FIRST_COMPLETED)
     if not starting.done():
-        return
+        return None
     app, running = starting.result()
+    # The reason is taken now, because the cluster may have stopped by the end.
+    no_login = why_no_login(app)
     config = app.config
     if "logging" in config.model_fields_set:
         logs.configure(config.logging.level, config.logging.format, sys.stderr)
@@ -171,22 +189,24 @@ async def _serve(start: Start, parent: socket.socket) -> None:
     drain_stderr()
     with suppress(BrokenPipeError):
         parent.send(f"{bootstrap}\n".encode())
-    await serve_until(ended, app, running, DRAIN_MS)
-    if ended.done() and ended.result() and not app.driver.counters.opened["client"]:
+    await serve_until(ended, app, running, DRAIN_MS, is_strict=lambda result: result == _SUCCEEDED)
+    result = ended.result() if ended.done() else b""
+    if result and not app.driver.counters.opened["client"]:
         log.warning(
             "no client connected to the sidecar: if the command used Kafka, it connected directly to the brokers. "
             "Make the command use the address in KAFKA_BOOTSTRAP_SERVERS, or put {bootstrap} in its arguments"
         )
+    return why_unconfirmed(app, no_login) if result == _SUCCEEDED else None
 
 
-async def _wait_for_command(parent: socket.socket) -> bool:
-    """Waits in the sidecar process until the main process asks the sidecar to stop, or exits. Returns True if the main
-    process has reported that the user's command has run.
+async def _wait_for_command(parent: socket.socket) -> bytes:
+    """Waits in the sidecar process until the main process asks the sidecar to stop, or exits. Returns the byte that
+    says how the user's command has exited, or no byte if that is unknown.
     """
     try:
-        return await asyncio.get_running_loop().sock_recv(parent, 1) == _HAS_RUN
+        return await asyncio.get_running_loop().sock_recv(parent, 1)
     except ConnectionResetError:
-        return False
+        return b""
 
 
 def _protocol(config: SidecarConfig) -> str:

@@ -19,6 +19,7 @@ class Membership:
         addresses: the advertised address of each broker.
         fenced: the advertised address of each broker that the controllers have fenced. A fenced broker that still
             responds to probes is also in ``addresses``.
+        unlisted: the brokers in ``addresses`` that the latest list of unfenced brokers has omitted.
         lists_fenced: whether the cluster lists its fenced brokers. It is None before the first discovery.
         address_book: the cache of the addresses in Metadata responses. Discovery updates it.
     """
@@ -29,6 +30,7 @@ class Membership:
         self.cluster_id_doubted = False
         self.addresses: dict[NodeId, Address] = {}
         self.fenced: dict[NodeId, Address] = {}
+        self.unlisted: set[NodeId] = set()
         self.lists_fenced: bool | None = None
         self.address_book = AddressBook()
         self._turn = turn
@@ -50,6 +52,7 @@ class Membership:
         self.cluster_id, self.controller_id = event.cluster_id, event.controller_id
         self.cluster_id_doubted = False
         self.fenced = {address.node_id: address for address in event.fenced}
+        self.unlisted = set(self.missing_from(event.brokers))
         self.lists_fenced = event.lists_fenced
         return is_another
 
@@ -112,6 +115,7 @@ class Membership:
         If the same node id is added again, it gets a higher `Broker.incarnation`.
         """
         del self.addresses[node_id]
+        self.unlisted.discard(node_id)
         self._next_incarnation[node_id] = incarnation + 1
         self._turn.add(Unwatch(node_id))
 

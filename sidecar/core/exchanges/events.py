@@ -246,7 +246,12 @@ class StateRequested:
 class ProgramEnded:
     """The application for which this sidecar was started has exited. The sidecar exits too, after a last wait for the
     brokers (see `FinalWait`).
+
+    Attributes:
+        is_strict: the next step of a script relies on the program's writes, so the result of the wait is an exit code.
     """
+
+    is_strict: bool = False
 
 
 # Time

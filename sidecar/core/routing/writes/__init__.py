@@ -39,6 +39,7 @@ The other modules handle special cases:
 - Topics can also appear without a client's write. `leader_waits` and `coordinator_waits` hold the responses that first
   tell a client of these topics.
 - `write_searches` confirms writes on a cluster that does not report the log head or the brokers' metadata offsets.
+- `unfound_writes` keeps the writes that such a search has not confirmed, for `final_wait`.
 - `unapplied_writes` covers the group coordinators, which are the last to learn of new and deleted topics.
 - `unlisted_brokers` releases a held response before the client closes its connection to a broker that has left.
 """

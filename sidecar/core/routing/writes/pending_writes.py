@@ -18,6 +18,7 @@ from tidegate.sidecar.core.exchanges.names import Names, Resource, Use
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.unapplied_writes import UnappliedWrites
+from tidegate.sidecar.core.routing.writes.unfound_writes import UnfoundWrites
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions.bounds import Bound
 
@@ -43,6 +44,7 @@ class PendingWrites(DelayedOperation):
         writes: the pending writes, in the order in which their responses were sent.
         expired: the unconfirmed writes that requests no longer wait for, merged into one `Write`.
         unapplied: the writes that only requests to a group coordinator still wait for.
+        unfound: the unconfirmed writes from a time when ``is_supported`` was False.
         is_silent: do not log a timeout, because `FinalWait` keeps waiting for the same writes.
     """
 
@@ -51,6 +53,7 @@ class PendingWrites(DelayedOperation):
         self.writes: list[Write] = []
         self.expired: Write | None = None
         self.unapplied = UnappliedWrites(purgatory)
+        self.unfound = UnfoundWrites()
         self.is_silent = False
         self.given_up = given_up
         self.cluster = purgatory.cluster
@@ -164,9 +167,9 @@ class PendingWrites(DelayedOperation):
         writes are merged into one `Write`, the attribute ``expired``.
 
         Does nothing if the write is confirmed at all brokers that report a metadata offset, and the list of brokers is
-        recent enough.
+        recent enough. It also ignores a write that no client of this sidecar has made.
         """
-        if not (write.lacking(self.cluster.with_position) or write.lacks_list):
+        if write.is_foreign or not (write.lacking(self.cluster.with_position) or write.lacks_list):
             return
         earlier = self.expired or write
         is_shown = self.is_shown_everywhere(earlier)
@@ -208,6 +211,7 @@ class PendingWrites(DelayedOperation):
         """Forgets the offsets of all writes, because the metadata log was replaced."""
         self.expired = None
         self.unapplied.clear()
+        self.unfound.clear()
         for write in self.writes:
             write.on_reset()
 

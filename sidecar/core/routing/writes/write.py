@@ -55,6 +55,7 @@ class Write(DelayedOperation):
             already use these topics.
         creates_logs: the write has created topics or partitions, and brokers have to apply the write.
         delays_metadata: False for auto-created topics, whose Metadata responses wait only for the partition leaders.
+        is_foreign: the write stands for new topics that no client of this sidecar can have created.
         is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
         needs_effect: a broker has to apply the write. If False, it is enough that the write is visible at the broker.
         topics_existed: the write is a CreateTopics whose topics all existed already.
@@ -84,6 +85,7 @@ class Write(DelayedOperation):
         self.changes_partitions = True
         self.creates_logs = False
         self.delays_metadata = True
+        self.is_foreign = False
         self.is_access = False
         self.needs_effect = needs_effect
         self._has_failed = has_failed
@@ -318,6 +320,7 @@ class Write(DelayedOperation):
         merged.deleted = _bounded(self.deleted | later.deleted)
         merged.changes_partitions = self.changes_partitions or later.changes_partitions
         merged.delays_metadata = self.delays_metadata or later.delays_metadata
+        merged.is_foreign = self.is_foreign and later.is_foreign
         merged.is_access = self.is_access or later.is_access
         merged.session_name = self.session_name if self.session_name == later.session_name else None
         merged.acknowledged = self.acknowledged

@@ -3,10 +3,21 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
-from tests.unit.sidecar.core.routing.writes.steps import patient, recorded, wait_until, writes
+from tests.unit.sidecar.core.routing.starts import METADATA
+from tests.unit.sidecar.core.routing.writes.reader import MISSING, Reader, topic
+from tests.unit.sidecar.core.routing.writes.steps import (
+    PROVEN,
+    patient,
+    recorded,
+    serves_topic,
+    shows_topic,
+    wait_until,
+    writes,
+    written,
+)
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
-from tidegate.sidecar.core.exchanges.events import ProgramEnded
+from tidegate.sidecar.core.exchanges.events import NoAnswer, ProgramEnded
 from tidegate.sidecar.core.routing.settings import Barrier
 
 WAITING = "waiting up to 30 s until the last metadata changes are applied on "
@@ -22,8 +33,8 @@ class Program:
         self.talk.head(quorum(100))
         self._messages = recorded(self.talk, LogMessage)
 
-    def ends(self):
-        self.talk(ProgramEnded())
+    def ends(self, *, is_strict=False):
+        self.talk(ProgramEnded(is_strict))
         self.ended_ms = self.talk.now_ms
         return self
 
@@ -39,6 +50,10 @@ class Program:
     @property
     def is_awaited(self):
         return self.talk.core.gate.final_wait.is_waiting
+
+    @property
+    def failed_at(self):
+        return self.talk.core.gate.final_wait.failed_at
 
     @property
     def warnings(self):
@@ -151,3 +166,188 @@ def test_after_it_has_ended_late_writes_are_logged_again():
     assert program.warnings == [
         "acknowledged metadata writes were not known to be applied on broker 1 within consistency.wait_timeout_ms"
     ]
+
+
+@pytest.mark.parametrize("is_stuck", [False, True])
+def test_it_waits_briefly_until_the_group_coordinators_know_of_a_new_topic(is_stuck):
+    talk = patient(brokers=2)
+    written(talk, at=12)
+    talk.shows(1, 12)
+    talk.shows(2, 12)
+    shows_topic(talk, 1)
+    shows_topic(talk, 2)
+    assert serves_topic(talk) == PROVEN
+    talk(ProgramEnded(is_strict=True))
+    final_wait = talk.core.gate.final_wait
+    talk.shows(1, 13)
+    assert final_wait.is_waiting
+    if is_stuck:
+        talk.wait(3000)
+    else:
+        talk.shows(2, 13)
+    assert (final_wait.is_waiting, final_wait.failed_at) == (False, [])
+
+
+@pytest.mark.parametrize("after_ms", [0, 3000], ids=["pending", "expired"])
+@pytest.mark.parametrize("may_create", [False, True])
+def test_a_new_topic_counts_only_if_the_program_may_have_created_it(may_create, after_ms):
+    reader = Reader()
+    talk = reader.talk
+    reader.reads(MISSING)
+    talk.request(reader.client, METADATA, may_create=may_create)
+    reader.gets(topic(leaders=(1,)))
+    assert talk.core.gate.barrier.pending.writes
+    talk.head(quorum(100))
+    talk.wait(after_ms)
+    talk(ProgramEnded(is_strict=True))
+    assert talk.core.gate.final_wait.is_waiting == may_create
+
+
+# A strict wait
+
+
+def late_program():
+    """The program has succeeded, and only broker 1 has its write."""
+    program = Program().ends(is_strict=True)
+    program.shows(1, 100, 101)
+    return program
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [lambda talk: None, lambda talk: talk.down(2), lambda talk: talk.shows(2, 100)],
+    ids=["stuck", "down", "stuck while it applies the write"],
+)
+def test_strict_wait_lasts_thirty_seconds_and_fails(fault):
+    program = late_program()
+    fault(program.talk)
+    assert (program.after(29_999), program.after(30_000)) == (True, False)
+    assert (program.failed_at, program.warnings) == ([2], [WAITING + "broker 2"])
+
+
+def test_strict_wait_succeeds_after_a_long_standstill():
+    program = late_program()
+    assert program.after(25_000)
+    program.shows(2, 100, 101)
+    assert (program.is_awaited, program.failed_at) == (False, [])
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_a_broker_that_is_fenced_meanwhile_no_longer_counts(is_down):
+    program = late_program()
+    if is_down:
+        program.talk.down(2)
+    assert program.after(9000)
+    program.talk.described(1)
+    if not is_down:
+        program.shows(2, 10)
+    assert (program.is_awaited, program.failed_at) == (False, [])
+    assert ENDING + "broker 2" not in program.warnings
+
+
+def test_a_broker_that_went_down_after_it_had_the_writes_does_not_count():
+    program = Program()
+    program.talk.wait(3000)
+    program.shows(1, 100, 101)
+    program.shows(2, 100)
+    program.talk.down(1)
+    program.talk.down(2)
+    assert (program.ends(is_strict=True).is_awaited, program.failed_at) == (False, [])
+
+
+def test_a_broker_that_was_never_reached_gets_a_warning_and_no_wait():
+    program = Program(brokers=1)
+    program.talk.described(1, 2)
+    program.talk.down(2)
+    program.shows(1, 100, 101)
+    assert (program.ends(is_strict=True).is_awaited, program.failed_at) == (False, [])
+    assert program.warnings == [ENDING + "broker 2, which this sidecar has never reached"]
+
+
+@pytest.mark.parametrize(("has_head", "limit_ms"), [(True, 10_000), (False, 3000)])
+def test_strict_wait_does_not_fail_on_a_still_log_that_all_have_reached(has_head, limit_ms):
+    program = Program()
+    if not has_head:
+        program.talk.all_refuse_head()
+    program.ends(is_strict=True).shows(1, 100)
+    program.shows(2, 100)
+    assert program.after(limit_ms - 1)
+    program.talk.wait(1100)
+    assert (program.is_awaited, program.failed_at, program.warnings[-1]) == (False, [], ENDING + "brokers 1, 2")
+
+
+# A strict wait without the log head, or without offsets
+
+HAS_TOPIC = {"topics": [topic()]}
+LACKS_TOPIC = {"topics": [MISSING]}
+
+
+class Searching(Program):
+    """It has created a topic that only the brokers in `having` show. The search for the topic has timed out."""
+
+    def __init__(self, having, *, offset):
+        self.talk = patient(Barrier.VISIBLE)
+        self.answers = {node_id: HAS_TOPIC if node_id in having else LACKS_TOPIC for node_id in (1, 2)}
+        self.offsets = dict.fromkeys((1, 2), offset)
+        self._messages = recorded(self.talk, LogMessage)
+        if offset is None:
+            self.shows(1, None)
+            self.shows(2, None)
+        else:
+            self.talk.all_refuse_head()
+        writes(self.talk, self.talk.client(1))
+        self.runs(3500)
+
+    def runs(self, ms):
+        """The brokers respond for this time, and their offsets grow."""
+        talk = self.talk
+        for _ in range(ms // 250):
+            talk.wait(250)
+            for node_id in list(talk.probes):
+                if self.offsets[node_id] is not None:
+                    self.offsets[node_id] += 1
+                talk.probed(node_id, self.offsets[node_id])
+            while talk.head_probes:
+                talk.refuses_head()
+            for question in list(talk.questions):
+                talk.answers(question.node_id, self.answers[question.node_id])
+        return self.is_awaited
+
+
+SEARCHES = pytest.mark.parametrize(("having", "offset"), [({1}, None), (set(), None), (set(), 10)], ids=str)
+
+
+@SEARCHES
+def test_checks_are_repeated_until_they_pass(having, offset):
+    program = Searching(having, offset=offset).ends(is_strict=True)
+    assert program.runs(15_000)
+    program.answers = dict.fromkeys((1, 2), HAS_TOPIC)
+    assert (program.runs(500), program.failed_at) == (False, [])
+
+
+@SEARCHES
+def test_repeated_checks_fail_after_thirty_seconds(having, offset):
+    program = Searching(having, offset=offset).ends(is_strict=True)
+    assert (program.runs(29_750), program.runs(250)) == (True, False)
+    assert program.failed_at == sorted({1, 2} - having)
+
+
+def test_checks_are_not_repeated_after_a_failed_program():
+    assert not Searching({1}, offset=None).ends().is_awaited
+
+
+@pytest.mark.parametrize("having", [{1}, set()], ids=["by a stranger", "by the program"])
+def test_an_object_that_was_removed_again_does_not_fail_the_wait(having):
+    program = Searching(having, offset=None)
+    program.answers[1] = LACKS_TOPIC
+    if not having:
+        body = {"topics": [{"name": "orders"}]}
+        program.talk.write(program.talk.client(1), ApiKey.DELETE_TOPICS, body, {"responses": [{"name": "orders"}]})
+        program.runs(500)
+    assert (program.ends(is_strict=True).runs(3000), program.failed_at) == (False, [])
+
+
+def test_a_write_that_a_broker_cannot_show_does_not_fail_the_wait():
+    program = Searching({1}, offset=None)
+    program.answers[2] = NoAnswer.UNSUPPORTED
+    assert (program.ends(is_strict=True).runs(500), program.failed_at) == (False, [])
