@@ -1,4 +1,4 @@
-"""Charts that depend on ours, as an application's would; and our former charts, from which users upgrade."""
+"""Charts that depend on ours, as an application's would."""
 
 import re
 import shutil
@@ -8,10 +8,7 @@ from typing import Final
 import yaml
 
 CHART: Final = Path(__file__).parents[2] / "deploy/kubernetes/chart"
-FORMER_CHART: Final = Path(__file__).with_name("chart-0.2.0")
-CHART_0_11: Final = Path(__file__).with_name("chart-0.11.0")
-"""As released, but without the schema of its values."""
-DEPLOYMENT_0_11: Final = """
+RELOADING_DEPLOYMENT: Final = """
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: shop-orders}
@@ -31,7 +28,7 @@ spec:
       volumes:
         - {{- include "tidegate.volume" .Subcharts.tidegate | nindent 10 }}
 """
-"""An application's own Deployment, with the templates that 0.11.0 had."""
+"""An application's own Deployment, whose pods reload a shared ConfigMap."""
 
 
 def parent_chart(folder: Path, values: dict[str, object], *templates: str, dependency: Path | None = CHART) -> str:

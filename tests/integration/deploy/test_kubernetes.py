@@ -1,7 +1,8 @@
-"""A real Kubernetes API server takes what the manual installs, and upgrades keep what former charts made."""
+"""A real Kubernetes API server takes what the manual installs, and upgrades keep what the last release made."""
 
 import itertools
 import json
+import re
 import shlex
 import subprocess
 import zipfile
@@ -11,28 +12,11 @@ from typing import Final
 
 import pytest
 
-from tests.support.charts import (
-    CHART,
-    CHART_0_11,
-    DEPLOYMENT_0_11,
-    FORMER_CHART,
-    configuration_in,
-    names_everywhere,
-    names_in,
-    parent_chart,
-)
+from tests.support.charts import CHART, RELOADING_DEPLOYMENT, configuration_in, names_everywhere, names_in, parent_chart
 from tests.support.kubernetes import api_server, request
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
-from tests.unit.deploy.manifests import (
-    DEPLOYMENT_EXAMPLE,
-    HOOK_EXAMPLE,
-    JOB_EXAMPLE,
-    PAGE,
-    VALUES_EXAMPLE,
-    built,
-    without_newer_dns,
-)
+from tests.unit.deploy.manifests import DEPLOYMENT_EXAMPLE, HOOK_EXAMPLE, JOB_EXAMPLE, PAGE, VALUES_EXAMPLE, built
 from tidegate.config.load import parse_sidecar
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
@@ -87,6 +71,19 @@ def cluster(server):
     return in_new_namespace(server)
 
 
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    """The chart of the last release whose commit the changelog names."""
+    commit = re.search(r"as commit (\w+)", (ROOT / "CHANGELOG.md").read_text())[1]
+    command = [program("git", "git"), "archive", f"{commit}:{CHART.relative_to(ROOT)}"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"this copy of the repository lacks the commit {commit}")
+    folder = tmp_path_factory.mktemp("released")
+    subprocess.run([program("tar", "tar"), "-x"], input=archive.stdout, cwd=folder, check=True)
+    return folder
+
+
 def policies(cluster):
     found = request(cluster, POLICIES.format(cluster["HELM_NAMESPACE"]))["items"]
     return {policy["metadata"]["name"]: policy["spec"] for policy in found}
@@ -126,7 +123,7 @@ def test_with_the_operator_a_pod_monitor_is_made_and_kept(tmp_path):
         assert "WARNING" not in helm(cluster, *documented_arguments(), "--set", f"{token},podMonitorLabels.release=a")
         unclear = helm(cluster, "install", "b", str(CHART), "--dry-run=server", "--set", f"{token},secrets[1].name=b")
         assert "WARNING: the PodMonitor cannot send the admin token" in unclear
-        helm(cluster, "install", "shop", parent_chart(tmp_path, {}, dependency=FORMER_CHART))
+        helm(cluster, "install", "shop", parent_chart(tmp_path, {}))
         helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}))
         found = request(cluster, "/apis/monitoring.coreos.com/v1/podmonitors")["items"]
     monitors = {monitor["metadata"]["name"]: monitor for monitor in found}
@@ -147,43 +144,33 @@ def test_a_new_dependency_leaves_the_applications_policy_alone(cluster, tmp_path
     assert policies(cluster)["shop"] == own["shop"]
 
 
-@pytest.mark.parametrize("former", [None, FORMER_CHART], ids=["no dependency", "0.2.0 without its policy"])
-def test_an_upgrade_does_not_take_the_applications_policy_for_ours(former, cluster, tmp_path):
-    values = {"podMonitor": False, "networkPolicy": {"enabled": False}}
-    helm(cluster, "install", "shop", parent_chart(tmp_path, values, OWN_POLICY, dependency=former))
+@pytest.mark.parametrize("dependency", [None, CHART], ids=["no dependency", "a dependency without its policy"])
+def test_an_upgrade_does_not_take_the_applications_policy_for_ours(dependency, cluster, tmp_path):
+    values = {"networkPolicy": {"enabled": False}}
+    helm(cluster, "install", "shop", parent_chart(tmp_path, values, OWN_POLICY, dependency=dependency))
     own = policies(cluster)
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
     assert policies(cluster) == own
 
 
-@pytest.mark.parametrize(
-    "values", [{}, {"deployment": True}, {"networkPolicy": {"egress": [{"ports": [{"port": 1}]}]}}]
-)
-def test_upgrades_keep_the_policy_of_a_dependency_until_it_is_turned_off(values, cluster, tmp_path):
-    helm(cluster, "install", "shop", parent_chart(tmp_path, values | {"podMonitor": False}, dependency=FORMER_CHART))
+@pytest.mark.parametrize("values", [{}, {"deployment": True}])
+def test_upgrades_keep_the_policy_of_a_dependency_until_it_is_turned_off(values, released, cluster, tmp_path):
+    asked = {"networkPolicy": {"enabled": True}}
+    helm(cluster, "install", "shop", parent_chart(tmp_path, values | asked, dependency=released))
     before = policies(cluster)
-    assert before.keys() == {"shop"}
+    assert before.keys() == {"shop-tidegate"}
     for _ in range(2):
         helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values))
-        after = {name: without_newer_dns(policy) for name, policy in policies(cluster).items()}
-        assert after == {"shop-tidegate": before["shop"]}
+        assert policies(cluster) == before
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values | {"networkPolicy": {"enabled": False}}))
     assert policies(cluster) == {}
 
 
-def test_an_upgrade_keeps_our_rules_and_gives_the_application_its_policy_back(server, tmp_path):
-    former = parent_chart(tmp_path, {"podMonitor": False}, OWN_POLICY, dependency=FORMER_CHART)
-    # Helm creates the two policies of the same name at the same time, so now and then the application's prevails.
-    for _ in range(20):
-        cluster = in_new_namespace(server)
-        helm(cluster, "install", "shop", former)
-        ours = policies(cluster)["shop"]
-        if "Egress" in ours["policyTypes"]:
-            break
-    assert ours["policyTypes"] == ["Ingress", "Egress"], "it has replaced the application's"
-    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
-    assert without_newer_dns(policies(cluster)["shop-tidegate"]) == ours
-    assert policies(cluster)["shop"]["ingress"] == [{"ports": [{"port": 8080, "protocol": "TCP"}]}]
+def test_a_dependency_that_has_not_recorded_its_policy_is_not_upgraded(cluster, tmp_path):
+    unrecorded = "{apiVersion: v1, kind: ConfigMap, metadata: {name: shop-tidegate}}"
+    helm(cluster, "install", "shop", parent_chart(tmp_path, {}, unrecorded, OWN_POLICY, dependency=None))
+    assert "to chart 0.14.0 first" in helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}), exit_code=1)
+    assert policies(cluster).keys() == {"shop"}
 
 
 def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
@@ -204,16 +191,16 @@ def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
     assert "Set networkPolicy.kafkaPorts" in ports
 
 
-def test_upgrades_with_reused_values_replace_pods_for_each_change(cluster):
+def test_upgrades_with_reused_values_replace_pods_for_each_change(released, cluster):
     def generation_after(value, exit_code=0):
         helm(cluster, "upgrade", "shop", str(CHART), "--reuse-values", "--set", value, exit_code=exit_code)
         path = f"/apis/apps/v1/namespaces/{cluster['HELM_NAMESPACE']}/deployments/shop"
         return request(cluster, path)["metadata"]["generation"]
 
-    helm(cluster, "install", "shop", str(FORMER_CHART), "--set", "podMonitor=false")
+    helm(cluster, "install", "shop", str(released))
     before = policies(cluster)
     first = generation_after("imagePullSecrets[0].name=registry,nodeSelector.gpu=false,podAnnotations.port=1")
-    assert {name: without_newer_dns(policy) for name, policy in policies(cluster).items()} == before
+    assert policies(cluster) == before
     assert generation_after("config.consistency.level=linearizable") == first + 1
     assert generation_after("config.consistency.level=linearizable") == first + 1
     assert generation_after("config.consistency.scop=connection", exit_code=1) == first + 1
@@ -248,43 +235,43 @@ def test_documented_rollback_passes_two_bad_upgrades(cluster):
 
 def test_server_accepts_a_configuration_from_a_secret(cluster):
     values = ("--set-json", 'secrets=[{"name": "conf", "items": [{"key": "sidecar.yaml", "path": "sidecar.yaml"}]}]')
-    helm(cluster, "install", "shop", str(CHART_0_11), *values)
-    released = pod_template(cluster, "shop")
-    helm(cluster, "upgrade", "shop", str(CHART), *values)
-    assert pod_template(cluster, "shop")["spec"]["volumes"] == released["spec"]["volumes"]
+    helm(cluster, "install", "shop", str(CHART), *values)
+    (volume,) = pod_template(cluster, "shop")["spec"]["volumes"]
+    assert volume["projected"]["sources"][-1]["secret"]["items"] == [{"key": "sidecar.yaml", "path": "sidecar.yaml"}]
 
 
-@pytest.mark.parametrize("secrets", ["[]", '[{"name": "login"}]'])
-def test_a_release_of_0_11_is_upgraded_and_rolled_back(secrets, cluster):
-    values = ("--set-json", f"secrets={secrets}")
-    helm(cluster, "install", "shop", str(CHART_0_11), *values)
-    released = pod_template(cluster, "shop")
-    text = configuration_in(released, config_maps(cluster))
+@pytest.mark.parametrize("reuses", [False, True], ids=["the same values", "--reuse-values"])
+def test_the_last_release_is_upgraded_and_rolled_back(reuses, released, cluster):
+    values = ("--set", "secrets[0].name=login,config.consistency.level=linearizable")
+    helm(cluster, "install", "shop", str(released), *values)
+    before = pod_template(cluster, "shop")
+    policy = policies(cluster)
 
-    helm(cluster, "upgrade", "shop", str(CHART), *values)
-    upgraded = pod_template(cluster, "shop")
-    assert configuration_in(released, config_maps(cluster)) == text, "pods of 0.11.0 still need their ConfigMap"
-
-    helm(cluster, "upgrade", "shop", str(CHART), *values, "--set", "config.admin.token_file=/etc/tidegate/token")
-    assert "token_file" in configuration_in(pod_template(cluster, "shop"), config_maps(cluster))
-    assert configuration_in(upgraded, config_maps(cluster)).strip() == text.strip()
-    assert [each["metadata"]["name"] for each in config_maps(cluster)] == ["shop-tidegate"]
+    options = ("--reuse-values",) if reuses else values
+    assert "WARNING" not in helm(cluster, "upgrade", "shop", str(CHART), *options, "--set", "image=tidegate:next")
+    after = pod_template(cluster, "shop")
+    assert after["spec"]["initContainers"][0]["image"] == "tidegate:next"
+    assert after["spec"]["volumes"] == before["spec"]["volumes"]
+    assert parse_sidecar(configuration_in(after), "pod", {}).consistency.level == "linearizable"
+    assert policies(cluster) == policy
 
     helm(cluster, "rollback", "shop", "1")
-    assert pod_template(cluster, "shop") == released
-    assert configuration_in(released, config_maps(cluster)) == text
+    assert pod_template(cluster, "shop") == before
 
 
-def test_a_dependency_of_0_11_is_upgraded_and_rolled_back(cluster, tmp_path):
+def test_a_dependency_of_the_last_release_is_upgraded_and_rolled_back(released, cluster, tmp_path):
     def templates():
         return pod_template(cluster, "shop-orders"), pod_template(cluster, "shop-import", "jobs")
 
     values = VALUES_EXAMPLE | {"config": {"state_file": "/var/lib/tidegate/state.json"}}
     helm(
-        cluster, "install", "shop", parent_chart(tmp_path, values, DEPLOYMENT_0_11, JOB_EXAMPLE, dependency=CHART_0_11)
+        cluster,
+        "install",
+        "shop",
+        parent_chart(tmp_path, values, RELOADING_DEPLOYMENT, JOB_EXAMPLE, dependency=released),
     )
     deployment, job = templates()
-    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values, DEPLOYMENT_0_11, JOB_EXAMPLE))
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values, RELOADING_DEPLOYMENT, JOB_EXAMPLE))
     assert templates() == (deployment, job)
 
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values, DEPLOYMENT_EXAMPLE, JOB_EXAMPLE))

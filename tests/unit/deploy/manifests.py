@@ -16,21 +16,13 @@ from tests.support.recipes import blocks
 from tidegate.config.load import parse_sidecar
 from tidegate.config.sidecar import SidecarConfig
 
-
-def without_newer_dns(policy):
-    """Removes the two rules from a policy's spec that the chart of 0.2.0 did not have."""
-    for rule in list(policy["egress"]):
-        is_for_node = "to" not in rule and [each["port"] for each in rule.get("ports", ())] == [53, 53]
-        if is_for_node or "openshift-dns" in json.dumps(rule):
-            policy["egress"].remove(rule)
-    return policy
-
-
 FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
 PAGE: Final = FOLDER.parents[1] / "deploy/kubernetes/README.md"
 DEPLOYMENT_EXAMPLE, JOB_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)
 DEPENDENCIES_EXAMPLE, _VALUES = blocks("yaml", PAGE, "In your own chart")
 VALUES_EXAMPLE: Final = yaml.safe_load(_VALUES)["tidegate"]
+JOB_TEXTS: Final = yaml.safe_load(Path(__file__).with_name("job_texts.yaml").read_text())
+"""What the templates for a Job render, for the default values and for others."""
 VERSIONS: Final = ("1.29", "1.37")
 """The first Kubernetes with native sidecars, and the latest one whose schema is known."""
 
@@ -66,11 +58,10 @@ def notes(folder, values):
     return rendered(folder, values, chart=chart)["Notes"]["text"]
 
 
-def admin_binds(sidecar, text):
-    """Returns `admin.bind` in a container with this configuration: with our image, and with one up to 0.7.0."""
+def admin_bind(sidecar, text):
+    """Returns `admin.bind` in a container with this configuration."""
     with patch.dict(os.environ, {each["name"]: each["value"] for each in sidecar.get("env", ())}):
-        ours = parse_sidecar(text, "pod", {}).admin.bind
-    return str(ours), yaml.safe_load(text)["admin"]["bind"]
+        return str(parse_sidecar(text, "pod", {}).admin.bind)
 
 
 def pod(found: dict[str, Any]) -> Any:

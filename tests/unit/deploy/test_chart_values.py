@@ -5,26 +5,8 @@ import json
 import pytest
 import yaml
 
-from tests.support.charts import (
-    CHART,
-    DEPLOYMENT_0_11,
-    FORMER_CHART,
-    configuration_in,
-    names_everywhere,
-    names_in,
-    parent_chart,
-)
-from tests.unit.deploy.manifests import (
-    VERSIONS,
-    admin_binds,
-    configured,
-    helm,
-    manifests,
-    notes,
-    pod,
-    rendered,
-    without_newer_dns,
-)
+from tests.support.charts import CHART, RELOADING_DEPLOYMENT, configuration_in, names_everywhere, names_in, parent_chart
+from tests.unit.deploy.manifests import VERSIONS, admin_bind, configured, helm, manifests, notes, pod, rendered
 
 pytestmark = pytest.mark.ci
 
@@ -44,24 +26,9 @@ def test_a_dependency_has_no_policy_unless_asked(policy, tmp_path):
 @pytest.mark.parametrize(
     "policy", [{"enabled": True}, {"kafkaNamespace": "kafka"}, {"monitoringNamespace": "monitoring"}, {"egress": [{}]}]
 )
-def test_any_value_gives_a_dependency_its_former_policy_under_another_name(policy, tmp_path):
-    now, before = (
-        manifests(helm("template", "shop", parent_chart(tmp_path, {"networkPolicy": policy}, dependency=chart)))
-        for chart in (CHART, FORMER_CHART)
-    )
-    without_newer_dns(now["NetworkPolicy"]["spec"])
-    assert now["NetworkPolicy"] == before["NetworkPolicy"] | {"metadata": {"name": "shop-tidegate"}}
-
-
-@pytest.mark.parametrize("deployment", [False, True])
-def test_values_of_the_upgrade_steps_render_the_former_policy_and_monitor(deployment, tmp_path):
-    steps = {"deployment": deployment, "networkPolicy": {"name": "shop"}, "podMonitor": True}
-    now = manifests(helm("template", "shop", parent_chart(tmp_path, steps)))
-    before = manifests(
-        helm("template", "shop", parent_chart(tmp_path, {"deployment": deployment}, dependency=FORMER_CHART))
-    )
-    without_newer_dns(now["NetworkPolicy"]["spec"])
-    assert (now["NetworkPolicy"], now["PodMonitor"]) == (before["NetworkPolicy"], before["PodMonitor"])
+def test_any_value_gives_a_dependency_a_policy_for_the_release(policy, tmp_path):
+    found = manifests(helm("template", "shop", parent_chart(tmp_path, {"networkPolicy": policy})))["NetworkPolicy"]
+    assert (found["metadata"], found["spec"]["podSelector"]) == ({"name": "shop-tidegate"}, {"matchLabels": INSTANCE})
 
 
 def test_the_policy_of_a_dependency_can_spare_other_pods(tmp_path):
@@ -101,7 +68,7 @@ def test_pod_monitor_follows_the_operator_unless_set(value, has_operator, wanted
 )
 def test_pods_that_reload_are_replaced_for_keys_that_need_a_restart(config, replaces, tmp_path):
     before, after = (
-        pod_metadata(manifests(helm("template", "shop", parent_chart(tmp_path, values, DEPLOYMENT_0_11))))
+        pod_metadata(manifests(helm("template", "shop", parent_chart(tmp_path, values, RELOADING_DEPLOYMENT))))
         for values in ({}, {"config": config})
     )
     assert (after != before) == replaces
@@ -137,7 +104,6 @@ def test_a_pull_secret_may_be_just_a_name(secrets, tmp_path):
         {"networkPolicy": {"enabled": None}, "podMonitor": None, "tolerations": {}, "podAnnotations": None},
         {"networkPolicy": {"enabled": "yes", "kafkaPorts": ["9093"], "port": 1}},
         {"config": {"cluster": {"bootstrap_servers": "${KAFKA},a", "security": {"protocol": "ssl"}}}},
-        {"config": {"consistency": {"write_barrier": "committed", "depth": "auto", "wait_timeout_ms": 5}}},
         {"config": {"limits": {"drain_timeout_ms": "${DRAIN}", "held_bytes": 2**40}}},
         {
             "config": {"cluster": {"bootstrap_servers": None, "command_config": "/etc/tidegate/client.properties"}},
@@ -145,18 +111,10 @@ def test_a_pull_secret_may_be_just_a_name(secrets, tmp_path):
         },
     ],
 )
-def test_values_of_the_former_chart_give_the_same_objects(values, tmp_path):
-    options = ("--api-versions", "monitoring.coreos.com/v1/PodMonitor")
-    now, before = (rendered(tmp_path, values, *options, chart=chart) for chart in (CHART, FORMER_CHART))
-    text = configuration_in(now["Deployment"]["spec"]["template"])
-    assert yaml.safe_load(text) == yaml.safe_load(before["ConfigMap"]["data"]["sidecar.yaml"])
-    del now["ConfigMap"]["metadata"]["annotations"], pod_metadata(now)["annotations"]
-    del pod(now)["volumes"], pod(before)["volumes"]
-    del pod(now)["initContainers"][0]["livenessProbe"]["terminationGracePeriodSeconds"]
-    assert pod(now)["initContainers"][0].pop("env") == [{"name": "TIDEGATE_ADMIN_BOTH_FAMILIES", "value": "true"}]
-    if "NetworkPolicy" in now:
-        without_newer_dns(now["NetworkPolicy"]["spec"])
-    assert now == before
+def test_lenient_values_are_rendered(values, tmp_path):
+    found = rendered(tmp_path, values)
+    text = configuration_in(found["Deployment"]["spec"]["template"])
+    assert yaml.safe_load(text) == yaml.safe_load(found["ConfigMap"]["data"]["sidecar.yaml"])
 
 
 @pytest.mark.parametrize(("namespace", "port"), [("kube-system", 53), ("openshift-dns", 5353)])
@@ -320,21 +278,19 @@ def test_dns_on_the_node(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("values", "bind", "bind_of_older_image"),
+    ("values", "bind"),
     [
-        ({}, "[::]:9464", "0.0.0.0:9464"),
-        ({"image": "registry.example/tidegate:0.7.0"}, "[::]:9464", "0.0.0.0:9464"),
-        ({"image": f"registry.example/tidegate@sha256:{'0' * 64}"}, "[::]:9464", "0.0.0.0:9464"),
-        ({"config": {"admin": None}}, "[::]:9464", "0.0.0.0:9464"),
-        ({"config": {"admin": {"token_file": "/etc/tidegate/token"}}}, "[::]:9464", "0.0.0.0:9464"),
-        ({"config": {"admin": {"bind": "0.0.0.0:9464"}}}, "0.0.0.0:9464", "0.0.0.0:9464"),
-        ({"config": {"admin": {"bind": "[::]:9000"}}}, "[::]:9000", "[::]:9000"),
+        ({}, "[::]:9464"),
+        ({"config": {"admin": None}}, "[::]:9464"),
+        ({"config": {"admin": {"token_file": "/etc/tidegate/token"}}}, "[::]:9464"),
+        ({"config": {"admin": {"bind": "0.0.0.0:9464"}}}, "0.0.0.0:9464"),
+        ({"config": {"admin": {"bind": "[::]:9000"}}}, "[::]:9000"),
     ],
 )
-def test_admin_families(values, bind, bind_of_older_image, tmp_path):
+def test_admin_families(values, bind, tmp_path):
     found = rendered(tmp_path, values)
     (sidecar,) = pod(found)["initContainers"]
-    assert admin_binds(sidecar, found["ConfigMap"]["data"]["sidecar.yaml"]) == (bind, bind_of_older_image)
+    assert admin_bind(sidecar, found["ConfigMap"]["data"]["sidecar.yaml"]) == bind
     assert sidecar["ports"][0]["containerPort"] == int(bind.rpartition(":")[2])
 
 
@@ -342,7 +298,7 @@ def test_admin_families(values, bind, bind_of_older_image, tmp_path):
 def test_only_the_wildcard_gets_both_families(bind):
     (sidecar,) = pod(manifests())["initContainers"]
     text = yaml.safe_dump({"cluster": {"bootstrap_servers": "kafka"}, "admin": {"bind": bind}})
-    assert admin_binds(sidecar, text) == (bind, bind)
+    assert admin_bind(sidecar, text) == bind
 
 
 def test_own_variable_is_not_repeated(tmp_path):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.charts import CHART_0_11, parent_chart
+from tests.support.charts import parent_chart
 from tests.support.programs import program
 from tests.unit.deploy.manifests import DEPLOYMENT_EXAMPLE, FOLDER, VERSIONS, configured, helm, manifests, pod
 
@@ -23,13 +23,6 @@ def test_the_manifests_are_those_of_the_chart() -> None:
     render = runpy.run_path(str(FOLDER / "render_manifests.py"))["manifests"]
     text = (FOLDER / "manifests.yaml").read_text()
     assert text == render(program("helm", "Helm")), "run .venv/bin/python deploy/kubernetes/render_manifests.py"
-
-
-def test_manifests_add_only_the_grace_period_to_0_11():
-    found = manifests()
-    probe = pod(found)["initContainers"][0]["livenessProbe"]
-    assert probe.pop("terminationGracePeriodSeconds") == 10
-    assert found == manifests(helm("template", "application", str(CHART_0_11)))
 
 
 def test_an_overlay_configures_the_manifests(tmp_path):

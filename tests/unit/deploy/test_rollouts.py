@@ -1,4 +1,4 @@
-"""Long-running pods carry their configuration, Jobs stay as in 0.11.0, and the page's recipes render as written."""
+"""Long-running pods carry their configuration, Jobs stay as they were, and the page's recipes render as written."""
 
 import re
 from pathlib import Path
@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.charts import CHART, CHART_0_11, configuration_in, names_everywhere, parent_chart, writable_volume
+from tests.support.charts import configuration_in, parent_chart, writable_volume
 from tests.unit.deploy.manifests import (
     DEPENDENCIES_EXAMPLE,
     DEPLOYMENT_EXAMPLE,
-    FOLDER,
     HOOK_EXAMPLE,
     JOB_EXAMPLE,
+    JOB_TEXTS,
     PAGE,
     VALUES_EXAMPLE,
     VERSIONS,
@@ -44,26 +44,12 @@ def deployed(request, tmp_path):
     return lambda values: in_own_chart(tmp_path, values, DEPLOYMENT_EXAMPLE)
 
 
-@pytest.mark.parametrize(
-    "values",
-    [
-        {},
-        {"config": AUDIT | STATE, "requireKafka": True, "envFrom": [{"secretRef": {"name": "login"}}]},
-        {"config": {"cluster": {"command_config": "/etc/tidegate/a"}, "admin": {"bind": "[::]:9000"}}},
-        names_everywhere(1234),
-        yaml.safe_load((FOLDER / "strimzi.yaml").read_text()),
-    ],
-)
-def test_templates_of_0_11_render_the_same_text(values, tmp_path):
-    names = ("container", "volume", "annotations", "hookAnnotations", "hookVolume", "labels", "config")
+@pytest.mark.parametrize("recorded", JOB_TEXTS, ids=["defaults", "other values"])
+def test_the_templates_of_a_job_never_change(recorded, tmp_path):
+    names = ("container", "volume", "annotations", "labels")
     lines = (f'{name}: {{{{ include "tidegate.{name}" .Subcharts.tidegate | toJson }}}}' for name in names)
-    template = "\n".join(["kind: Texts", *lines])
-    now, before = (
-        manifests(helm("template", "shop", parent_chart(tmp_path, values, template, dependency=chart)))
-        for chart in (CHART, CHART_0_11)
-    )
-    assert now["Texts"].keys() == {"kind", *names}
-    assert now == before
+    found = in_own_chart(tmp_path, recorded["values"], "\n".join(["kind: Texts", *lines]))["Texts"]
+    assert found == {"kind": "Texts", **{name: recorded[name] for name in names}}
 
 
 def test_a_parent_chart_may_wrap_the_container(tmp_path):
@@ -104,15 +90,15 @@ def test_secrets_are_mounted_so_that_they_reload(deployed):
 
 
 @pytest.mark.parametrize("optional", [False, True])
-def test_a_secret_may_replace_the_configuration(optional, deployed, tmp_path):
+def test_a_secret_may_replace_the_configuration(optional, deployed):
     own = {
         "name": "conf",
         "optional": optional,
         "items": [{"key": "a", "path": "a"}, {"key": "b", "path": "sidecar.yaml"}],
     }
-    values = {"secrets": [{"name": "ca"}, own]}
-    released = rendered(tmp_path, values, chart=CHART_0_11)
-    assert pod(deployed(values))["volumes"] == pod(released)["volumes"]
+    (volume,) = pod(deployed({"secrets": [{"name": "ca"}, own]}))["volumes"]
+    sources = [{"configMap": {"name": "shop-tidegate"}}, {"secret": {"name": "ca"}}, {"secret": own}]
+    assert volume["projected"]["sources"] == sources
 
 
 def test_other_items_leave_the_configuration_in_the_pod(deployed):

@@ -17,8 +17,7 @@ Returns the scope of the policy that this chart has created earlier in the relea
 policy, because it may be what allows the traffic to Kafka. The ConfigMap records the scope, so that an upgrade needs no
 permission to read policies.
 
-Charts up to 0.2.0 did not record the scope, and their policy had the release's name. The application's own policy may
-have the same name, and Helm 3 may have merged the two. So the chart recognises its policy by the second egress rule.
+A ConfigMap without the record is from a chart up to 0.2.0. An upgrade would drop or narrow a dependency's policy.
 */ -}}
 {{- define "tidegate.formerPolicyScope" -}}
 {{- if .Release.IsUpgrade }}
@@ -26,16 +25,8 @@ have the same name, and Helm 3 may have merged the two. So the chart recognises 
 {{- $recorded := .metadata.annotations | default dict }}
 {{- if hasKey $recorded "tidegate/network-policy" }}
 {{- get $recorded "tidegate/network-policy" }}
-{{- else }}
-{{- with lookup "networking.k8s.io/v1" "NetworkPolicy" $.Release.Namespace $.Release.Name }}
-{{- $dns := `{"ports":[{"port":53,"protocol":"UDP"},{"port":53,"protocol":"TCP"}],"to":[{"namespaceSelector":{"matchLabels":{"kubernetes.io/metadata.name":"kube-system"}}}]}` }}
-{{- if and
-  (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name)
-  (eq $dns (.spec.egress | default (list 0) | rest | default list | first | toJson))
--}}
-release
-{{- end }}
-{{- end }}
+{{- else if include "tidegate.isDependency" $ }}
+{{- fail "this release has Tidegate's chart 0.2.0 or older, and could lose its NetworkPolicy. Upgrade it to chart 0.14.0 first" }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,9 +1,0 @@
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ .Release.Name }}-tidegate
-  annotations:
-    tidegate/network-policy: {{ include "tidegate.policyScope" . | quote }}
-data:
-  sidecar.yaml: |
-    {{- include "tidegate.config" . | nindent 4 }}

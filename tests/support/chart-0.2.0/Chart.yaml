@@ -1,7 +1,0 @@
-apiVersion: v2
-name: tidegate
-description: An application with the Tidegate sidecar, which ends stale Kafka metadata
-type: application
-version: 0.2.0
-appVersion: 0.2.0
-kubeVersion: ">=1.29.0-0"
