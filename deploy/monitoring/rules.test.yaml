@@ -123,9 +123,9 @@ tests:
   - name: TidegateBrokerBehind
     interval: 59s
     input_series:
-      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 9 11 0 11 0 11x5"}
+      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 9 11 2 11 2 11x5"}
       # It was paused once.
-      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0 0 11 0x7"}
+      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0 11 0x8"}
     promql_expr_test:
       - {eval_time: 5m, expr: 'ALERTS{alertstate="firing"}'}
       - eval_time: 6m
@@ -294,7 +294,8 @@ tests:
     interval: 59s
     input_series:
       - {series: 'tidegate_reloads_total{job="kafka-sidecar", instance="app-1:9464", outcome="refused"}', values: "0 0 1x9"}
-      - {series: 'tidegate_reloads_total{job="kafka-sidecar", instance="app-1:9464", outcome="done"}', values: "0+1x9"}
+      - {series: 'tidegate_reloads_total{job="kafka-sidecar", instance="app-1:9464", outcome="done"}', values: "0 1x9"}
+      - {series: 'tidegate_last_reload_refused{job="kafka-sidecar", instance="app-1:9464"}', values: "0 0 1x9"}
     promql_expr_test:
       - {eval_time: 1m, expr: 'ALERTS{alertstate="firing"}'}
       - eval_time: 2m

@@ -24,8 +24,7 @@ groups:
     rules:
       # The following series are recorded in the alerts' group, so that they are evaluated before the alerts.
       # 1 while a broker is down. If the cluster lists fenced brokers, a broker whose series has ended was unregistered.
-      # In other clusters, such as Kafka 3.9, that broker may be dead, and counts as down for an hour. Sidecars up to
-      # 0.6.0 do not report which kind of cluster they have.
+      # In other clusters, such as Kafka 3.9, that broker may be dead, and counts as down for an hour.
       # Prometheus prefixes a label with `exported_` if the target has a label of the same name.
       - record: instance_node:tidegate_broker_down:bool
         expr: >-
@@ -45,10 +44,9 @@ groups:
         expr: >-
           max by (job, instance) (instance_node:tidegate_broker_restart:changes10m
           or changes(tidegate_head_leader_epoch[10m]) * (changes(tidegate_head_leader_epoch[1h]) <= bool 6))
-      # The lag of the most current broker. Sidecars up to 0.6.0 are left out, because only some of their scrapes have a
-      # lag while they are idle. The rule recognises them by the missing metric tidegate_lag_relative.
+      # The lag of the most current broker.
       - record: instance:tidegate_broker_lag:min_seconds
-        expr: min by (job, instance) (tidegate_broker_lag_seconds) and on (job, instance) tidegate_lag_relative
+        expr: min by (job, instance) (tidegate_broker_lag_seconds)
       # How much later a broker gets a change than the fastest broker (its delay), as the median over the sidecars that
       # know the delay.
       - record: job_node:tidegate_broker_typical_delay:seconds
@@ -60,14 +58,11 @@ groups:
           (sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m]))
           - sum by (job, node_id) (increase(tidegate_broker_delay_seconds_bucket{le="0.1"}[15m])))
           / clamp_min(sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m])), 4)
-      # The value of `up` for each target that was a sidecar when it last responded. The last line keeps the alert
-      # firing for a sidecar that was already down when this rule was loaded. `offset` excludes a new pod that has got
-      # that sidecar's address.
+      # The value of `up` for each target that was a sidecar when it last responded.
       - record: instance:tidegate_up:bool
         expr: >-
           up == 1 and on (job, instance) tidegate_build_info
-          or up == 0 and (last_over_time(instance:tidegate_up:bool[1d])
-          or up offset 2h and on (job, instance) last_over_time(ALERTS{alertname="TidegateDown"}[1h]))
+          or up == 0 and last_over_time(instance:tidegate_up:bool[1d])
 
       - alert: TidegateDown
         # A sidecar that has never started can be recognised only by the label `container`, which a PodMonitor adds.
@@ -182,9 +177,8 @@ groups:
         # An idle sidecar's estimate varies, and may fall below half a second again. So an alert that is firing
         # continues while the delay is above 100 ms.
         # If no sidecar knows the delay, the alert uses the histograms, and needs twenty minutes. That happens if all
-        # sidecars have too few samples, or are version 0.6.0 or older. The histograms need three changes in each range
-        # of 15 minutes. The samples in a range span less than 15 minutes, so a change is needed every four minutes, not
-        # every five.
+        # sidecars have too few samples. The histograms need three changes in each range of 15 minutes. The samples in a
+        # range span less than 15 minutes, so a change is needed every four minutes, not every five.
         expr: >-
           job_node:tidegate_broker_typical_delay:seconds > 0.5
           or count_over_time((job_node:tidegate_broker_typical_delay:seconds > 0.1)[8m:1m]) > 7
@@ -330,15 +324,7 @@ groups:
             broker load it. The sidecar notices the new certificate within ten minutes.
 
       - alert: TidegateReloadRefused
-        # Sidecars up to 0.6.0 lack tidegate_last_reload_refused, so their alert lasts for 15 minutes after each refused
-        # reload. A sidecar that has stopped lacks that gauge too, so the alert also requires a current sample of the
-        # counter.
-        expr: >-
-          tidegate_reloads_total{outcome="refused"} and on (job, instance) tidegate_last_reload_refused > 0
-          or (tidegate_reloads_total{outcome="refused"}
-          and on (job, instance) instance:tidegate_uptime:seconds < 900
-          or increase(tidegate_reloads_total{outcome="refused"}[15m]) and tidegate_reloads_total) > 0
-          unless on (job, instance) tidegate_last_reload_refused
+        expr: tidegate_reloads_total{outcome="refused"} and on (job, instance) tidegate_last_reload_refused > 0
         labels: {severity: warning}
         annotations:
           summary: "The sidecar {{ $labels.instance }} has rejected a changed configuration."
@@ -387,8 +373,7 @@ groups:
       - record: instance:tidegate_backend_up:bool
         expr: >-
           up == 1 and on (job, instance) tidegate_backend_head_offset
-          or up == 0 and (last_over_time(instance:tidegate_backend_up:bool[1d])
-          or up offset 2h and on (job, instance) last_over_time(ALERTS{alertname="TidegateBackendDown"}[1h]))
+          or up == 0 and last_over_time(instance:tidegate_backend_up:bool[1d])
 
       - alert: TidegateBackendDown
         expr: max by (job, instance) (instance:tidegate_backend_up:bool) == 0

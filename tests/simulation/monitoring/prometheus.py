@@ -24,14 +24,14 @@ _MARKER = 'label_replace(vector(0), "marker", "yes", "", "")'
 """Part of every result, so that output which cannot be parsed never passes for an empty result."""
 
 
-def evaluate(expression, *targets, rules=RULES):
+def evaluate(expression, *targets):
     """Returns the samples of an expression by minute, each as its labels and its value.
 
     Args:
         targets: for each process its scrapes, as dicts from series to value.
     """
     minutes = [STEP * (number + 1) for number in range(max(map(len, targets)))]
-    used = set(re.findall(r"\w+", expression + rules.read_text()))
+    used = set(re.findall(r"\w+", expression + RULES.read_text()))
     test = {
         "interval": f"{FIRST_SCRAPE_S}s",
         "input_series": [series for number, target in enumerate(targets) for series in _series(number, target, used)],
@@ -40,7 +40,7 @@ def evaluate(expression, *targets, rules=RULES):
             for minute in minutes
         ],
     }
-    output = _promtool({"rule_files": [str(rules)], "evaluation_interval": f"{SCRAPE_S}s", "tests": [test]})
+    output = _promtool({"rule_files": [str(RULES)], "evaluation_interval": f"{SCRAPE_S}s", "tests": [test]})
     results = {}
     for minute, text in _COMPLAINT.findall(output):
         samples = [(dict(_LABEL.findall(labels)), float(value)) for labels, value in _SAMPLE.findall(text)]
@@ -50,11 +50,11 @@ def evaluate(expression, *targets, rules=RULES):
     return results
 
 
-def firing(*targets, rules=RULES):
+def firing(*targets):
     """Returns the periods in which each alert fires, such as ``{"BrokerDown 3": [(8.5, 14.0)]}`` for broker 3."""
     periods = defaultdict(list)
     alerts = 'group by (alertname, node_id) (ALERTS{alertstate="firing"})'
-    for minute, samples in evaluate(alerts, *targets, rules=rules).items():
+    for minute, samples in evaluate(alerts, *targets).items():
         for labels, _ in samples:
             found = periods[f"{labels['alertname'].removeprefix('Tidegate')} {labels.get('node_id', '')}".strip()]
             since = found.pop()[0] if found and found[-1][1] == minute else minute

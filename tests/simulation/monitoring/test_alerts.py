@@ -33,7 +33,6 @@ DOWN = {"BrokerDown 3": 7}
 REFUSING = {"NewConnectionsFail": 6}
 STALE = ("ReadsMayBeStale",)
 SLIGHTLY_LATE = {"BrokerLate 3": 28}
-"""Release 0.6.0 takes longer for 300 ms; `test_older_release.py` compares the two."""
 
 EXPECTED = {
     "late-0.7s-busy": Expected(LATE_UNTIL, LATE),

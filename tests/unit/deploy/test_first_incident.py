@@ -125,15 +125,6 @@ def test_incident_before_first_scrape(new_sidecar, expect):
     expect(FIRING, 1, {}, steady(new_sidecar) | changed | {"tidegate_last_reload_refused": "0x40"})
 
 
-def test_refused_reload_of_older_sidecar(new_sidecar, expect):
-    older = new_sidecar | {'tidegate_reloads_total{outcome="refused"}': "2"}
-    del older["tidegate_last_reload_refused"]
-    young = steady(older | {STARTED: "-20"})
-    expect(FIRING, 1, alerts("ReloadRefused"), young)
-    expect(FIRING, 17, {}, young)
-    expect(FIRING, 1, {}, steady(older))
-
-
 def test_corrected_reload_ends_alert(new_sidecar, expect):
     corrected = {'tidegate_reloads_total{outcome="refused"}': "0 1x40", "tidegate_last_reload_refused": "0 1 0x40"}
     expect(FIRING, 1, alerts("ReloadRefused"), steady(new_sidecar) | corrected)
@@ -308,12 +299,6 @@ def test_down_ends_with_its_pod(new_sidecar, new_backend, expect):
     targets = [in_pod(ended(first, "0x3 stale"), 'pod="old"') | other for first in (new_sidecar, new_backend)]
     expect(FIRING, 4, alerts("Down", "BackendDown"), *targets)
     expect(FIRING, 6, {}, *targets)
-
-
-@pytest.mark.parametrize("name", ["Down", "BackendDown"])
-def test_down_outlasts_new_rules(name, expect):
-    former_alert = {f'ALERTS{{alertname="Tidegate{name}",alertstate="firing"}}': "1x5 stale"}
-    expect(FIRING, 26 * 60, alerts(name), {"up": "0x60"} | former_alert, interval="30m")
 
 
 def test_corrected_reload_stays_quiet_after_the_end(new_sidecar, expect):
