@@ -27,7 +27,7 @@ BUILD_TIMEOUT_S = 1800
 
 def build_promtool(folder):
     """Returns the promtool of the Prometheus that the Compose stack runs; Debian has only Prometheus 2."""
-    image = re.search(r"prom/prometheus:v(\d+)\.(\d+)\.(\d+)", (ROOT / "deploy/compose.yaml").read_text())
+    image = re.search(r"prom/prometheus:v(\d+)\.(\d+)\.(\d+)", (ROOT / "compose.yaml").read_text())
     major, minor, patch = map(int, image.groups())
     # Prometheus 3.5.3 is the module's v0.305.3.
     module = f"github.com/prometheus/prometheus@v0.{major}{minor:02}.{patch}"
@@ -72,7 +72,7 @@ def check_query(folder, expression, minute, samples, *targets, interval="1m"):
     for number, target in enumerate(targets):
         for text, values in target.items():
             name, _, labels = text.removesuffix("}").partition("{")
-            if name in used:
+            if name in used or "__name__" in used:
                 series.append({"series": f'{name}{{job="a",instance="{number}",{labels}}}', "values": values})
     expected = [{"labels": labels, "value": value} for labels, value in samples.items()]
     query = {"expr": expression, "eval_time": f"{minute}m", "exp_samples": expected}

@@ -18,7 +18,7 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.net.clients.drain import CLOSE_TIMEOUT_S, RESPONSES_TIMEOUT_S
 
 DEPLOY = Path(__file__).parents[3] / "deploy"
-COMPOSE = DEPLOY / "compose.yaml"
+COMPOSE = DEPLOY.parent / "compose.yaml"
 BUILDERS = {"tidegate-image", "application-image"}
 DEFAULT = {*BUILDERS, "application", "backend", "sidecar", "prometheus", "grafana"}
 KAFKA = {"application-kafka", "sidecar-kafka", "kafka-1", "kafka-2", "kafka-3"}
@@ -41,7 +41,7 @@ def mounts(service: dict[str, Any]) -> dict[str, Path]:
         if source == "backend-data":
             continue
         assert mode == "ro"
-        place = DEPLOY / source
+        place = COMPOSE.parent / source
         assert place.exists()
         found |= {f"{target}/{file.relative_to(place)}": file for file in place.rglob("*") if file.is_file()}
         if place.is_file():
@@ -196,14 +196,14 @@ def test_one_service_builds_each_image_for_all_that_run_it(services: dict[str, d
 def test_what_is_reloaded_is_mounted_with_its_folder(services: dict[str, dict[str, Any]]) -> None:
     """The mount of a single file stays with the old one when that is replaced. Grafana reads these at its start."""
     volumes = [volume.split(":") for service in services.values() for volume in service.get("volumes", ())]
-    alone = [target for source, target, _ in volumes if (DEPLOY / source).is_file()]
+    alone = [target for source, target, _ in volumes if (COMPOSE.parent / source).is_file()]
     assert all(target.startswith("/etc/grafana/provisioning/") for target in alone)
 
 
 def test_backend_keeps_its_data(services):
     data_dir = load_backend(mounted(services["backend"])).data_dir
     assert f"backend-data:{data_dir}:rw" in services["backend"]["volumes"]
-    assert "backend-data" in yaml.safe_load((DEPLOY / "compose.yaml").read_text())["volumes"]
+    assert "backend-data" in yaml.safe_load(COMPOSE.read_text())["volumes"]
 
 
 def test_prometheus_scrapes_the_backend_and_every_sidecar(

@@ -1,4 +1,4 @@
-"""The documented Compose commands use a project of their own, and the former command keeps its project."""
+"""The documented Compose commands use a project of their own, and no command silently gets another volume."""
 
 import json
 import os
@@ -12,13 +12,17 @@ from tests.support.recipes import MANUAL, ROOT, commands
 
 pytestmark = pytest.mark.ci
 
-FORMER = ("-f", "deploy/compose.yaml")
+
+def compose(*options, folder=ROOT):
+    command = [program("docker-compose", "Docker Compose 2 or later"), *options, "config", "--format", "json"]
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("COMPOSE_")}
+    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
 
 
 def project(*options):
-    command = [program("docker-compose", "Docker Compose 2 or later"), *options, "config", "--format", "json"]
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("COMPOSE_")}
-    return json.loads(subprocess.run(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, check=True).stdout)
+    done = compose(*options)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
 
 
 def names(config):
@@ -31,13 +35,15 @@ def test_project_has_its_own_names():
     assert names(project()) == ["tidegate", "tidegate_backend-data", "tidegate_default"]
 
 
-def test_former_command_keeps_its_names():
-    assert names(project(*FORMER)) == ["deploy", "deploy_backend-data", "tidegate"]
+@pytest.mark.parametrize("options", [(), ("-f", "compose.yaml"), ("-p", "deploy")])
+def test_compose_fails_in_the_folder_deploy(options):
+    done = compose(*options, folder=ROOT / "deploy")
+    assert done.returncode != 0
+    assert "add -p deploy" in done.stderr
 
 
-@pytest.mark.parametrize("profile", [(), ("--profile", "kafka")], ids=["default", "kafka"])
-def test_both_commands_have_the_same_services(profile):
-    assert project(*profile)["services"] == project(*FORMER, *profile)["services"]
+def test_the_remedy_keeps_the_volume_of_the_project_deploy():
+    assert project("-p", "deploy")["volumes"]["backend-data"]["name"] == "deploy_backend-data"
 
 
 def test_pages_use_the_named_project():

@@ -13,7 +13,7 @@ PINNED: Final = re.compile(r"[a-z0-9./-]+:[\w.-]+@sha256:[0-9a-f]{64}")
 
 def images() -> set[str]:
     """Returns the default of each image that is not built here."""
-    services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"].values()
+    services = yaml.safe_load((DEPLOY.parent / "compose.yaml").read_text())["services"].values()
     bases = []
     for file in DEPLOY.rglob("Dockerfile"):
         arguments = dict(re.findall(r"^ARG (\w+)=(.*)$", file.read_text(), flags=re.MULTILINE))
@@ -39,4 +39,4 @@ def test_all_images_are_found() -> None:
 
 def test_the_base_image_is_named_once() -> None:
     """A copy in the Compose file would be forgotten when the digest is renewed."""
-    assert "python:" not in (DEPLOY / "compose.yaml").read_text()
+    assert "python:" not in (DEPLOY.parent / "compose.yaml").read_text()
