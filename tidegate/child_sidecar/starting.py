@@ -59,7 +59,7 @@ async def start(
 
     Args:
         timeout_s: how long to wait. If it is None, the sidecar is returned as soon as it listens, ready or not.
-        attempts: is passed to `App`.
+        attempts: records all logins, including those of the wait for `awaited_brokers`. See `App`.
         first_port: the first port of the sidecar that the new sidecar replaces. If it is given, the new sidecar serves
             the existing clients even if the brokers reject its login.
         require_guarantee: the sidecar must also reach this guarantee within `timeout_s`, unless that is None.
@@ -80,7 +80,7 @@ async def start(
     config = configure(free)  # Call this only once, because the configuration file may be a pipe.
     extra_s = config.cluster.security.sasl.extra_token_wait_s
     if awaited_brokers is not None and timeout_s is not None:
-        async with surveying_cluster(config.cluster) as client:
+        async with surveying_cluster(config.cluster, attempts) as client:
             caught_up = await wait_caught_up(
                 client, brokers=awaited_brokers, topics=(), effective=False, timeout_s=timeout_s + extra_s
             )

@@ -146,6 +146,7 @@ def run(
         from tidegate.child_sidecar import CLUSTER_START_TIMEOUT_S
         from tidegate.child_sidecar.starting import Addresses, start, with_addresses
         from tidegate.cli.run_command import run_command
+        from tidegate.sidecar.survey import LoginAttempts
 
         def configure(free: Addresses) -> SidecarConfig:
             if config_file is not None:
@@ -157,7 +158,14 @@ def run(
             )
 
         timeout_s = timeout_s or CLUSTER_START_TIMEOUT_S
-        starting = partial(start, configure, timeout_s, require_guarantee=require_guarantee, awaited_brokers=brokers)
+        starting = partial(
+            start,
+            configure,
+            timeout_s,
+            attempts=LoginAttempts(retries_scram=True),
+            require_guarantee=require_guarantee,
+            awaited_brokers=brokers,
+        )
         ctx.exit(run_command(command, starting))
 
     # After an upgrade, clients are already waiting at the ports. Writing the configuration's warnings must not block.

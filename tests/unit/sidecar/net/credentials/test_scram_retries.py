@@ -5,10 +5,14 @@ import base64
 import hashlib
 import hmac
 import math
+import subprocess
+import sys
+from functools import partial
 
 import pytest
 
 import tidegate
+from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import SCRAM, FakeSasl, FakeSession
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tidegate.codec.error_codes import ErrorCode
@@ -17,10 +21,14 @@ REJECTED = "login as 'new' failed: Authentication failed"
 
 
 class NewUser:
-    """A SCRAM user whom the brokers know from ``known_s`` on. ``logins`` has the time of each login."""
+    """A SCRAM user whom the brokers know from ``known_s`` on, or after ``rejections_max`` logins.
+
+    ``logins`` has the time of each login.
+    """
 
     def __init__(self):
         self.known_s, self.logins, self._messages = math.inf, [], {}
+        self.rejections_max = math.inf
 
     def authenticate(self, session, body):
         message = bytes(body["auth_bytes"])
@@ -31,7 +39,7 @@ class NewUser:
             session.principal = "new"
             return {"auth_bytes": b"v=" + base64.b64encode(signature)}
         self.logins.append(round(elapsed_s(), 1))
-        if elapsed_s() < self.known_s:
+        if elapsed_s() < self.known_s and len(self.logins) <= self.rejections_max:
             return {"error_code": ErrorCode.SASL_AUTHENTICATION_FAILED, "error_message": "Authentication failed"}
         first = b"r=" + message.partition(b",r=")[2] + b",s=QQ==,i=4096"
         self._messages[id(session)] = message.removeprefix(b"n,,") + b"," + first
@@ -101,3 +109,51 @@ async def test_a_mechanism_that_is_not_offered_fails_at_once(network):
 async def test_a_timeout_during_the_retries_names_the_rejection(network):
     with pytest.raises(ConnectionError, match=REJECTED):
         await wait(network, timeout_s=2)
+
+
+async def run(tmp_path, *options, mechanism=SCRAM):
+    """Runs `tidegate run -- true` in real time, and returns its exit code and its standard error."""
+    async with FakeCluster(sasl=FakeSasl(scram_users=("new",))) as cluster:
+        (file := tmp_path / "client.properties").write_text(
+            f"bootstrap.servers={cluster.brokers[1].address}\nsecurity.protocol=SASL_PLAINTEXT\n"
+            f"sasl.mechanism={mechanism}\nsasl.username=new\nsasl.password=secret\n"
+        )
+        words = ("-m", "tidegate", "run", "--command-config", file, *options, "--", "true")
+        process = await asyncio.create_subprocess_exec(sys.executable, *words, stderr=subprocess.PIPE)
+        _, errors = await process.communicate()
+    return process.returncode, errors.decode()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("options", [(), ("--brokers", "1")])
+async def test_run_starts_its_command_once_the_broker_knows_the_user(tmp_path, user, options):
+    user.rejections_max = 2
+    code, errors = await run(tmp_path, *options)
+    assert code == 0, errors
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("--brokers", "1")])
+async def test_run_makes_at_most_four_more_logins_than_with_another_mechanism(tmp_path, user, options):
+    assert (await run(tmp_path, *options, mechanism="PLAIN"))[0] == 3
+    without_retries = len(user.logins)
+    user.logins.clear()
+    code, errors = await run(tmp_path, *options)
+    assert (code, REJECTED in errors) == (3, True)
+    assert without_retries < len(user.logins) <= without_retries + 4
+
+
+@pytest.mark.ci
+async def test_a_factory_does_not_retry(user):
+    login = {"sasl.mechanism": SCRAM, "sasl.username": "new", "sasl.password": "secret"}
+    async with FakeCluster(sasl=FakeSasl(scram_users=("new",))) as cluster:
+        security = {
+            "bootstrap.servers": str(cluster.brokers[1].address),
+            "security.protocol": "SASL_PLAINTEXT",
+            **login,
+        }
+        start = partial(tidegate.Factory, tidegate.ConsistencyContextStore(), security=security)
+        with pytest.raises(ConnectionError, match=REJECTED):
+            await asyncio.get_running_loop().run_in_executor(None, start)
+    # One login asks for the list of brokers, and one is for the probes.
+    assert len(user.logins) <= 2
