@@ -5,6 +5,8 @@ from functools import partial
 from itertools import count
 
 import pytest
+from click.testing import CliRunner
+from confluent_kafka import Producer
 
 import tidegate
 from tests.integration.both_routes import LAG_MS, compare
@@ -24,6 +26,7 @@ from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.workload import KINDS
 from tests.support.workload.spread import login_settings, run_spread
+from tidegate.cli.group import tidegate as command
 
 pytestmark = [pytest.mark.kafka, pytest.mark.nightly, pytest.mark.timeout(900)]
 
@@ -58,6 +61,37 @@ def test_change_then_use_and_wait_with_zookeeper(tmp_path):
         run([recreate_then_produce, create_then_use_offsets], lag=partial(kafka.lag, LAG_MS / 3))
         run([add_user_then_log_in], lag=partial(kafka.lag, LAG_MS / 3), rounds=5)
         assert sum(create_and_wait() for _ in range(5)) > 0
+        with pytest.raises(RuntimeError, match="no metadata offset is reported"):
+            tidegate.wait(kafka.bootstrap)
+
+
+@pytest.mark.parametrize("combined", [False, True])
+def test_lag_calls_no_broker_of_a_healthy_kafka_3_9_late(combined):
+    with KafkaCluster(version="3.9.1", controllers=3, brokers=3, combined=combined) as kafka:
+        for _ in range(10):
+            table, _, verdict = (
+                CliRunner().invoke(command, ["lag", "--bootstrap", kafka.bootstrap]).stdout.partition("Verdict")
+            )
+            assert ("delay" in table, len(verdict.splitlines())) == (True, 1), table + verdict
+
+
+@pytest.mark.parametrize(("version", "is_capped"), [("3.3.2", False), ("3.6.2", False), ("3.7.2", True)])
+def test_wait_agrees_with_a_producer_on_min_insync_replicas(version, is_capped):
+    overrides = {"offsets.topic.replication.factor": 3}
+    with KafkaCluster(version=version, controllers=1, brokers=1, overrides=overrides) as kafka:
+        raw_topics.create(kafka.brokers[1], "orders", [1], min_insync_replicas="2")
+        kafka.wait_caught_up(effective=True)
+        errors = []
+        producer = Producer({"bootstrap.servers": kafka.bootstrap, "acks": "all", "retries": 0})
+        producer.produce("orders", b"", on_delivery=lambda error, _: errors.append(error and error.name()))
+        producer.flush(60)
+        assert errors == [None if is_capped else "NOT_ENOUGH_REPLICAS"]
+        if is_capped:
+            (unproven,) = tidegate.wait(kafka.bootstrap, topics=["orders"]).unproven
+            assert "offsets.topic.replication.factor is 3, but only 1 broker is live" in unproven
+        else:
+            with pytest.raises(TimeoutError, match="it must not exceed the replication factor"):
+                tidegate.wait(kafka.bootstrap, topics=["orders"], timeout_s=5)
 
 
 @pytest.mark.parametrize(("version", "has_credentials"), [("3.3.2", False), ("3.7.2", True)])

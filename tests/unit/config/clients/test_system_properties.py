@@ -212,7 +212,9 @@ async def wait_with_store(folder, monkeypatch, store, system, **options):
     monkeypatch.setenv("SSL_CERT_FILE", str(stores[system]))
     (folder / "client.properties").write_text("security.protocol=SSL")
     async with FakeCluster(tls=server_context(Ssl(cert_file=brokers.sign("broker").both_file), "none")) as cluster:
-        return await tidegate.wait_async(str(cluster.brokers[1].address), command_config="client.properties", **options)
+        return await tidegate.wait_async(
+            str(cluster.brokers[1].address), command_config="client.properties", effective=False, **options
+        )
 
 
 async def test_store_is_trusted(tmp_path, monkeypatch, caplog):
