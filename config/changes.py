@@ -35,6 +35,7 @@ _RELOADABLE: Final[tuple[Pattern, ...]] = tuple(
         "consistency.write_barrier",
         "limits.*",
         "admin.token_file",
+        "admin.allow_remote_without_token",
         "logging.*",
     )
 )

@@ -512,6 +512,10 @@ class Admin(Section):
     a bearer token. `/`, `/livez` and `/readyz` also work without the token, but `/readyz` then reports only whether the
     sidecar is ready.
     """
+    allow_remote_without_token: Flag = False
+    """Whether a sidecar without `admin.token_file` serves the status page, the JSON reports and `/token` at addresses
+    other than loopback. If false, those addresses serve only `/livez`, `/metrics`, and `/readyz` without its reasons.
+    """
 
 
 class Logging(Section):

@@ -20,6 +20,8 @@ def weakenings(old: SidecarConfig, new: SidecarConfig) -> Iterator[str]:
         former = by_name.get(listener.name) or old.listeners[min(index, len(old.listeners) - 1)]
         yield from _of_listener(f"listeners[{index}]", former, listener)
     yield from _turned_off("admin", old.admin, new.admin, "token_file")
+    if new.admin.allow_remote_without_token and not old.admin.allow_remote_without_token:
+        yield "admin.allow_remote_without_token is on"
     yield from _turned_off("logging", old.logging, new.logging, "audit_file")
 
 

@@ -18,3 +18,4 @@ limits:
 
 admin:
   bind: "0.0.0.0:9464"
+  allow_remote_without_token: true  # compose.yaml publishes this port only on the host's loopback address

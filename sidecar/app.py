@@ -164,7 +164,10 @@ class App:
         self._bootstrap_watch = BootstrapWatch(pool, pool.discovery, self._needs_cluster)
         driver.bootstrap_watch = self._bootstrap_watch
         hosts = frozenset({socket.gethostname(), *(listener.advertised.host for listener in config.listeners)})
-        self._admin = Admin(config.admin.bind, self._sources(documents), admin_token(config), hosts)
+        allows_remote = config.admin.allow_remote_without_token
+        self._admin = Admin(
+            config.admin.bind, self._sources(documents), admin_token(config), hosts, allows_remote=allows_remote
+        )
         self._reloader = Reloader(self, source, driver.counters)
         self._readiness_log = ReadinessLog(lambda: on_ready(self._ready_line()), driver.log_throttle)
         self._audit = AuditLog(driver.counters, driver.log_throttle)
@@ -257,6 +260,7 @@ class App:
         for listener, context, section in zip(self._listeners, security.contexts, config.listeners, strict=True):
             listener.reconfigure(context, section.security.allowed_clients)
         self._admin.token = security.admin_token
+        self._admin.allows_remote = config.admin.allow_remote_without_token
         if config.logging.audit_file != former.logging.audit_file:
             self._use_audit_file(security.audit_file)
         if (config.logging.level, config.logging.format) != (former.logging.level, former.logging.format):
@@ -398,11 +402,6 @@ class App:
             faults.append(f"{error}; change admin.bind (--admin)")
         if faults:
             raise StartError("\n".join([*faults, *self._taken_node_ports()]))
-        if self._admin.token is None and not self.config.admin.bind.is_loopback:
-            log.warning(
-                "admin.bind (%s) is reachable without a token; set admin.token_file, or bind a loopback address",
-                self.config.admin.bind,
-            )
 
     def _taken_node_ports(self) -> Iterator[str]:
         """Yields an error message for each listener whose range `node_ports` contains ports that are already in use.

@@ -12,6 +12,11 @@ TIMEOUT_S: Final = 5.0
 TOKEN_TIMEOUT_S: Final = 30.0
 """The timeout for requests to `/token`. It is longer, because the sidecar may have to wait for the cluster."""
 RESPONSE_BYTES_MAX: Final = 64 << 20
+REMOTE_REFUSAL: Final = (
+    "serves only /livez, /readyz and /metrics at an address that is not loopback: set admin.token_file and send that "
+    "admin token, or set admin.allow_remote_without_token to true"
+)
+"""The end of a sentence about a sidecar that has no admin token, and has responded with status 403."""
 
 
 class SidecarUnreachable(ConnectionError):
@@ -82,6 +87,8 @@ class SidecarAdmin:
         if response.status == HTTPStatus.UNAUTHORIZED:
             wrong = "rejected the admin token" if self._headers else "requires an admin token"
             raise SidecarUnreachable(f"the sidecar at {self.address} {wrong}: pass the one in its admin.token_file")
+        if response.status == HTTPStatus.FORBIDDEN and "allow_remote_without_token" in str(document):
+            raise SidecarUnreachable(f"the sidecar at {self.address} {REMOTE_REFUSAL}")
         return response.status, document
 
     def not_a_sidecar_error(self) -> SidecarUnreachable:

@@ -19,7 +19,6 @@ SELF_EXPLANATORY = {
     "has read nothing for",
     "is down:",
     "is mounted as a single file",
-    "is reachable without a token",
     "its certificate was verified with a former",
     "leads to another broker",
     "log lines were dropped",

@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from email.utils import formatdate
 from http import HTTPStatus
-from ipaddress import IPv6Address
+from ipaddress import IPv6Address, ip_address
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
@@ -47,6 +47,7 @@ class Request:
         query: the last value of each parameter. A value may be empty.
         headers: the headers by their names in lower case. A repeated header has its last value.
         body: the body, or only its beginning if it is longer than `BODY_BYTES_MAX`.
+        is_to_loopback: whether the client has connected to a loopback address of this machine.
     """
 
     method: str
@@ -54,6 +55,7 @@ class Request:
     query: Mapping[str, str]
     headers: Mapping[bytes, bytes]
     body: bytes
+    is_to_loopback: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -226,7 +228,7 @@ class Connection(asyncio.Protocol):
             self._send(Response(status=status, content_type="text/plain", body=f"{status.phrase}\n".encode()))
         else:
             if self._is_complete and self._head is not None:
-                self._respond(_request(self._head, self._body))
+                self._respond(_request(self._head, self._body, self.transport.get_extra_info("sockname")))
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Removes the connection from its server."""
@@ -266,11 +268,25 @@ class Connection(asyncio.Protocol):
         self.transport.write_eof()
 
 
-def _request(head: h11.Request, body: bytes) -> Request:
+def _request(head: h11.Request, body: bytes, local_address: tuple[Any, ...] | None) -> Request:
     target = head.target.decode("ascii")
     try:
         parts = urlsplit(target)
         path, query = parts.path, dict(parse_qsl(parts.query, keep_blank_values=True))
     except ValueError:
         path, query = target, {}
-    return Request(method=head.method.decode("ascii"), path=path, query=query, headers=dict(head.headers), body=body)
+    return Request(
+        method=head.method.decode("ascii"),
+        path=path,
+        query=query,
+        headers=dict(head.headers),
+        body=body,
+        is_to_loopback=local_address is not None and _is_loopback(local_address[0]),
+    )
+
+
+def _is_loopback(host: str) -> bool:
+    address = ip_address(host)
+    # A socket for both families, such as systemd's, reports 127.0.0.1 as ::ffff:127.0.0.1.
+    mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None
+    return (mapped or address).is_loopback

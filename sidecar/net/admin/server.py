@@ -6,9 +6,13 @@ If an admin token is configured, requests need ``Authorization: Bearer TOKEN``. 
 checks `/livez` and `/readyz` without secrets, and `/readyz` then omits the reasons. The page at `/` contains no data,
 and asks the user for the admin token.
 
-If no admin token is configured, the JSON reports and `/token` are served only if the Host header has an IP address or a
-known name. Otherwise any web page could read them through a browser on this machine, by using a name that resolves to
-the loopback address (DNS rebinding).
+If no admin token is configured, two rules apply:
+
+- A remote client, which is one that has not connected to a loopback address, gets only what probes and Prometheus need,
+  unless `admin.allow_remote_without_token` is set. The address that counts is the sidecar's end of the connection.
+- The JSON reports and `/token` are served only if the Host header has an IP address or a known name. Otherwise any web
+  page could read them through a browser on this machine, by using a name that resolves to the loopback address (DNS
+  rebinding).
 """
 
 import hmac
@@ -26,8 +30,10 @@ from tidegate.runtime.http_server import HttpServer, Request, Response, compress
 from tidegate.runtime.required_guarantee import parse_required
 from tidegate.sidecar.net.admin import page
 from tidegate.sidecar.net.admin.reports import Readiness
+from tidegate.sidecar_admin import REMOTE_REFUSAL
 
 _PATHS_WITHOUT_TOKEN: Final = frozenset({"/", "/livez", "/readyz"})
+_REMOTE_PATHS: Final = frozenset({"/livez", "/metrics", "/readyz"})
 _CLUSTER_REPORTS: Final = frozenset({"/brokers", "/head"})
 _METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _HTML_TYPE: Final = "text/html; charset=utf-8"
@@ -62,13 +68,21 @@ class Admin:
 
     Attributes:
         token: the bearer token that requests need, or None if they need no token.
+        allows_remote: whether remote clients get all paths if `token` is None.
         hosts: the names that are allowed in the Host header if `token` is None. An IP address is always allowed.
     """
 
     def __init__(
-        self, bind: HostPort, sources: Sources, token: str | None = None, hosts: frozenset[str] = frozenset()
+        self,
+        bind: HostPort,
+        sources: Sources,
+        token: str | None = None,
+        hosts: frozenset[str] = frozenset(),
+        *,
+        allows_remote: bool = False,
     ) -> None:
         self.token = token
+        self.allows_remote = allows_remote
         self.hosts = hosts | {"localhost", bind.host}
         self._bind = bind
         self._sources = sources
@@ -97,10 +111,11 @@ class Admin:
 
     def _respond(self, request: Request) -> Response | Coroutine[Any, Any, Response]:
         sources, path = self._sources, request.path
-        is_authorized = self._is_authorized(request)
-        if not is_authorized and path not in _PATHS_WITHOUT_TOKEN:
+        if not self._is_authorized(request) and path not in _PATHS_WITHOUT_TOKEN:
             error = "unauthorized: send the token in admin.token_file, as Authorization: Bearer TOKEN"
             return _json({"error": error}, HTTPStatus.UNAUTHORIZED, {"WWW-Authenticate": "Bearer"})
+        if self._is_restricted(request) and path not in _REMOTE_PATHS:
+            return _json({"error": f"forbidden: this sidecar {REMOTE_REFUSAL}"}, HTTPStatus.FORBIDDEN)
         paths = {"/metrics", "/token", *_PATHS_WITHOUT_TOKEN, *sources.documents}
         if path not in paths:
             return _json({"error": "no such path", "paths": sorted(paths)}, HTTPStatus.NOT_FOUND)
@@ -118,7 +133,7 @@ class Admin:
             case "/livez":
                 return _json({"status": "live"})
             case "/readyz":
-                return self._readiness(request.query.get("require_guarantee"), is_authorized=is_authorized)
+                return self._readiness(request)
             case _ if self.token is None and not self._is_known_host(
                 request.headers.get(b"host", b"").decode("latin-1")
             ):
@@ -131,22 +146,26 @@ class Admin:
             case _:
                 return _json(sources.documents[path]())
 
-    def _readiness(self, required: str | None, *, is_authorized: bool) -> Response | Coroutine[Any, Any, Response]:
+    def _readiness(self, request: Request) -> Response | Coroutine[Any, Any, Response]:
         sources = self._sources
         readiness = sources.readiness()
+        required = request.query.get("require_guarantee")
         if required is None:
-            return _readyz(readiness, is_authorized=is_authorized)
+            return self._readyz(readiness, request)
         try:
             name = parse_required(required)
         except ValueError as error:
             return _json({"error": str(error)}, HTTPStatus.BAD_REQUEST)
         if readiness.doubt is None or sources.refresh_cluster_state is None:
-            return _readyz(readiness.requiring(name), is_authorized=is_authorized)
+            return self._readyz(readiness.requiring(name), request)
         # An idle sidecar would take up to half a minute to notice that a metadata offset has moved.
-        return _after(
-            sources.refresh_cluster_state,
-            lambda: _readyz(sources.readiness().requiring(name), is_authorized=is_authorized),
-        )
+        return _after(sources.refresh_cluster_state, lambda: self._readyz(sources.readiness().requiring(name), request))
+
+    def _readyz(self, readiness: Readiness, request: Request) -> Response:
+        row = readiness.row() if self._is_authorized(request) else {"ready": readiness.ready}
+        if self._is_restricted(request):
+            row = {field: value for field, value in row.items() if field != "reasons"}
+        return _json(row, HTTPStatus.OK if readiness.ready else HTTPStatus.SERVICE_UNAVAILABLE)
 
     async def _token(self, request: Request) -> Response:
         text = request.body.decode("latin-1") if request.method == "POST" else None
@@ -160,6 +179,9 @@ class Admin:
         except ValueError:
             return False
 
+    def _is_restricted(self, request: Request) -> bool:
+        return self.token is None and not self.allows_remote and not request.is_to_loopback
+
     def _is_authorized(self, request: Request) -> bool:
         if self.token is None:
             return True
@@ -169,11 +191,6 @@ class Admin:
 async def _after(refresh_cluster_state: Callable[[], Awaitable[None]], respond: Callable[[], Response]) -> Response:
     await refresh_cluster_state()
     return respond()
-
-
-def _readyz(readiness: Readiness, *, is_authorized: bool) -> Response:
-    row = readiness.row() if is_authorized else {"ready": readiness.ready}
-    return _json(row, HTTPStatus.OK if readiness.ready else HTTPStatus.SERVICE_UNAVAILABLE)
 
 
 def _json(document: Any, status: HTTPStatus = HTTPStatus.OK, headers: Mapping[str, str] | None = None) -> Response:

@@ -35,7 +35,7 @@ def test_only_reloadable_keys_are_applied() -> None:
         consistency={"level": "eventual", "scope": "connection", "stall_limit_ms": 5},
         limits={"connections": 3},
         logging={"level": "debug"},
-        admin={"bind": "h:6", "token_file": "/t"},
+        admin={"bind": "h:6", "token_file": "/t", "allow_remote_without_token": True},
     )
     outcome = changes(former, new)
     assert set(outcome.live) == {
@@ -46,6 +46,7 @@ def test_only_reloadable_keys_are_applied() -> None:
         "limits.connections",
         "logging.level",
         "admin.token_file",
+        "admin.allow_remote_without_token",
     }
     assert set(outcome.restart) == {"cluster.probe.timeout_ms", "consistency.scope", "admin.bind"}
     in_force = outcome.config

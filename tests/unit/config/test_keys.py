@@ -98,6 +98,7 @@ INTERFACE: Final[dict[str, Plain]] = {
     "limits.drain_timeout_ms": 30_000,
     "admin.bind": "127.0.0.1:9464",
     "admin.token_file": None,
+    "admin.allow_remote_without_token": False,
     "logging.level": "info",
     "logging.format": "text",
     "logging.audit_file": None,

@@ -41,6 +41,7 @@ def parsed(text):
         ("https", "http", "cluster.security.sasl.token_endpoint has no TLS"),
         (OAUTH, f"{OAUTH}, token_endpoint_verify_hostname: false", "token_endpoint_verify_hostname is off"),
         (OAUTH, "mechanism: PLAIN, username: a, password_file: /p", "mechanism is PLAIN instead of OAUTHBEARER"),
+        ("listeners:", "admin: {allow_remote_without_token: true}\nlisteners:", "allow_remote_without_token is on"),
         ("identity: client", "identity: sidecar", "listeners[0].identity is sidecar instead of client"),
         ("/revoked", "null", "listeners[0].security.ssl.crl_file is off"),
         ("[app]", "[]", "listeners[0].security.allowed_clients is off"),

@@ -1,7 +1,6 @@
 """The admin listener with a token."""
 
 import asyncio
-import logging
 from pathlib import Path
 from typing import Any
 
@@ -56,23 +55,6 @@ async def test_the_text_of_the_token_file_is_a_token(tmp_path: Path) -> None:
     section = admin_section(tmp_path, token=token)
     async with FakeCluster(1) as cluster, serving(str(cluster.brokers[1].address), admin=section):
         assert (await asyncio.to_thread(SidecarAdmin(section["bind"], f"{token}\n").request, "/brokers"))[0] == 200
-
-
-@pytest.mark.logs("is reachable without a token")
-@pytest.mark.usefixtures("patient")
-async def test_an_open_admin_listener_without_a_token_warns(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    section = admin_section(tmp_path, "0.0.0.0")
-    async with FakeCluster(1) as cluster:
-        bootstrap = str(cluster.brokers[1].address)
-        async with serving(bootstrap, admin=section):
-            pass
-        async with serving(bootstrap, admin={"bind": f"127.0.0.1:{free_ports(1)[0]}"}):
-            pass
-        assert [record for record in caplog.records if record.levelno >= logging.WARNING] == []
-        del section["token_file"]
-        async with serving(bootstrap, admin=section) as sidecar:
-            assert (await get(sidecar, "/config"))[0] == 200
-    assert "is reachable without a token; set admin.token_file, or bind a loopback address" in caplog.text
 
 
 async def test_a_missing_token_is_a_start_error(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.kafka.ports import free_ports
 from tidegate.config.values import HostPort
-from tidegate.runtime.http_server import HttpServer
+from tidegate.runtime.http_server import HttpServer, has_ipv6
 from tidegate.sidecar.net.admin.reports import Readiness
 from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
 
@@ -48,6 +48,19 @@ async def test_without_a_token_the_state_is_served_only_under_known_names_and_ip
     expected = {"localhost:9464": 200, "sidecar": 200, "192.0.2.1": 200, "[::1]:9464": 200, "rebound.example": 421}
     async with serving(sources({"/held": list}), hosts=frozenset({"sidecar"})) as get:
         assert {host: await get("/held", host) for host in expected} == expected
+
+
+@pytest.mark.skipif(not has_ipv6(), reason="this machine has no IPv6")
+async def test_a_socket_for_both_families_recognises_ipv4_loopback():
+    listening = socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
+    port = listening.getsockname()[1]
+    admin = Admin(HostPort("::", port), sources({}))
+    await admin.start([listening])
+    try:
+        async with aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/") as response:
+            assert response.status == 200
+    finally:
+        await admin.close()
 
 
 @pytest.mark.parametrize(("path", "looks"), [("/brokers", True), ("/head", True), ("/held", False)])
