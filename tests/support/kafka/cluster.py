@@ -12,7 +12,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
@@ -61,6 +61,7 @@ class KafkaCluster:
         overrides: Mapping[str, Value] | None = None,
         node_overrides: Mapping[int, Mapping[str, Value]] | None = None,
         plugin: Path | None = None,
+        jvm_flags: Mapping[int, Sequence[str]] | None = None,
     ) -> None:
         """Starts a cluster.
 
@@ -72,6 +73,7 @@ class KafkaCluster:
             overrides: properties for every node, which take precedence over those of the harness.
             node_overrides: properties for one node, which take precedence over all others.
             plugin: a Java file for the class path of the nodes.
+            jvm_flags: more options for the JVM of one node.
 
         Raises:
             KafkaHarnessError: if a node ends or does not become ready; the message has its last log lines.
@@ -105,6 +107,7 @@ class KafkaCluster:
         self.tls_brokers, self.sasl_tls_brokers = self._layout.tls_brokers, self._layout.sasl_tls_brokers
         self.controllers = self._layout.controllers
         self._plugin = plugin
+        self._jvm_flags = dict(jvm_flags or {})
         self._overrides = dict(overrides or {})
         self._node_overrides = {node_id: dict(own) for node_id, own in (node_overrides or {}).items()}
         self._nodes: dict[int, subprocess.Popen[str]] = {}
@@ -262,6 +265,7 @@ class KafkaCluster:
             process = self._java.start(
                 self._main_class(node_id),
                 str(self._properties_file(node_id)),
+                flags=self._jvm_flags.get(node_id, ()),
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 classes=classes,
