@@ -9,6 +9,7 @@ import hashlib
 import hmac
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -22,9 +23,10 @@ from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import VERSIONS
 from tests.support.kafka.ports import free_ports
 from tests.support.kafka.slot import SLOT
-from tests.support.raw_client import RawConnection, ask_once
+from tests.support.raw_client import PlainLogin, RawConnection, ask_once
 from tests.support.sidecar import PATIENT, SidecarProcess
 from tests.support.waiting import PATIENCE_S
+from tests.support.workload.spread import login_settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.checks.older_objects import RULES
 
@@ -51,14 +53,14 @@ def cluster(request):
         yield kafka
 
 
-@pytest.fixture(params=["direct", "sidecar"])
-def route(request, cluster):
-    """The route's name, and the address of the prompt broker on that route."""
-    if request.param == "direct":
-        yield "direct", cluster.brokers[1]
+@contextmanager
+def reached(route, broker, **settings):
+    """Yields the address of the prompt broker on this route."""
+    if route == "direct":
+        yield broker
         return
-    with SidecarProcess(cluster.bootstrap, settings={"consistency": PATIENT}) as sidecar:
-        yield "sidecar", sidecar.nodes[1]
+    with SidecarProcess(str(broker), settings={"consistency": PATIENT, **settings}) as sidecar:
+        yield sidecar.nodes[1]
 
 
 def while_stalled(cluster, earlier_write, job, is_committed):
@@ -101,8 +103,8 @@ def stored(address, topic):
     return raw_records.values_in(response.responses[0].partitions[0].records or b"")
 
 
+@pytest.mark.parametrize("route", ["direct", "sidecar"])
 def test_a_record_for_a_recreated_topic_is_kept(cluster, route, topic_name):
-    name, address = route
     prompt, late = cluster.brokers[1], cluster.brokers[LATE]
     raw_topics.create(prompt, topic_name, [LATE])
     cluster.wait_caught_up(effective=True)
@@ -119,8 +121,9 @@ def test_a_record_for_a_recreated_topic_is_kept(cluster, route, topic_name):
     def exists():
         return raw_topics.partition(prompt, topic_name) is not None
 
-    assert while_stalled(cluster, delete_directly, create_and_produce, exists) == ErrorCode.none
-    assert stored(late, topic_name) == ([b"new"] if name == "sidecar" else [])
+    with reached(route, prompt) as address:
+        assert while_stalled(cluster, delete_directly, create_and_produce, exists) == ErrorCode.none
+    assert stored(late, topic_name) == ([b"new"] if route == "sidecar" else [])
 
 
 def salted(password):
@@ -149,20 +152,25 @@ async def logs_in(address, user, password):
         return (await send(f"{final},p={proof}")).error_code == ErrorCode.none
 
 
-def test_a_new_password_with_the_old_salt_works_at_once(cluster, route, topic_name):
-    name, address = route
+@pytest.mark.parametrize("route", ["direct", "sidecar"])
+def test_a_new_password_with_the_old_salt_works_at_once(cluster, route, topic_name, tmp_path):
+    name = f"user-{route}"
     prompt = cluster.brokers[1]
     over(prompt)(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, upsertion(name, "old"))
 
     def change_and_log_in():
-        over(address)(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, upsertion(name, "new"))
+        over(address, "alice")(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, upsertion(name, "new"))
         return asyncio.run(logs_in(cluster.sasl_brokers[LATE], name, "new"))
 
     def is_changed():
         return asyncio.run(logs_in(cluster.sasl_brokers[1], name, "new"))
 
-    works = while_stalled(cluster, lambda: raw_topics.create(prompt, topic_name, [LATE]), change_and_log_in, is_changed)
-    assert works is (name == "sidecar")
+    def create_topic():
+        raw_topics.create(prompt, topic_name, [LATE])
+
+    # The sidecar checks a password only if it logs in itself.
+    with reached(route, cluster.sasl_brokers[1], **login_settings(PlainLogin.of("alice"), tmp_path)) as address:
+        assert while_stalled(cluster, create_topic, change_and_log_in, is_changed) is (route == "sidecar")
 
 
 def new_topic(name, partitions, **configs):
