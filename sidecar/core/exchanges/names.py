@@ -96,6 +96,8 @@ class Use:
             before, but the topic has since been created, extended or deleted.
         needs_coordinator_image: a group coordinator looks up the topics in its own copy of the metadata.
         offsets_of: the topics whose committed offsets the request asks for.
+        api_key, as_sent: the request's API, and its names before topic ids were replaced by names. They are not set
+            for Metadata.
     """
 
     since: Mapping[Name, Seq]
@@ -104,6 +106,8 @@ class Use:
     is_metadata: bool = False
     needs_coordinator_image: bool = False
     offsets_of: Names = Names()
+    api_key: int = -1
+    as_sent: Names = Names()
 
     def is_first(self, name: Name, written: Seq, *, changes_partitions: bool) -> bool:
         """Returns whether the client began to use ``name`` only after a metadata write. ``written`` is the logical time

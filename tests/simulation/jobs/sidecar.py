@@ -231,7 +231,9 @@ class Sidecar:
         errors = {each["name"]: each["error_code"] for each in response.get("topics", ()) if "error_code" in each}
         creates = bool(errors) and exchange.is_read_only and not exchange.is_repeated
         if request.api_key == ApiKey.METADATA and not creates and core.gate.leader_waits.is_enabled:
-            new = finish(core.cluster.log.topics.find_new(payload, request.api_version))
+            new = finish(
+                core.cluster.log.topics.find_new(payload, request.api_version, is_listing=request.lists_all_topics)
+            )
         is_upstream = channel is connection.upstream
         may_be_fast = exchange.kind is Kind.READ and new is None and not errors
         if may_be_fast and (route := core.fast_path.route_of_response(exchange, now_ms)):

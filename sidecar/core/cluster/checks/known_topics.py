@@ -12,7 +12,7 @@ changed.
 
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 from zlib import crc32
 
@@ -140,6 +140,9 @@ class NewTopics:
             checksum.
         names: maps the ids of ``topics`` to their names. The search builds this, because the search can yield to the
             event loop.
+        of_strangers: in a listing of all topics, the new topics that no client of this sidecar has created or asked for
+            by name. The other attributes omit these topics, so that they get a wait of their own.
+        is_of_strangers: this object is the ``of_strangers`` of another.
     """
 
     checksum: int
@@ -148,6 +151,13 @@ class NewTopics:
     untracked: list[str] = field(default_factory=list)
     awaited: dict[str, int] = field(default_factory=dict)
     names: dict[bytes, str] = field(default_factory=dict)
+    of_strangers: "NewTopics | None" = None
+    is_of_strangers: bool = False
+
+    @property
+    def parts(self) -> "list[NewTopics]":
+        """This object, followed by ``of_strangers`` if there are any such topics."""
+        return [self] if self.of_strangers is None else [self, self.of_strangers]
 
 
 class KnownTopics:
@@ -165,6 +175,8 @@ class KnownTopics:
         self._awaited: dict[str, NewTopics] = {}
         self._missing: set[str] = set()
         self._tracked: set[str] = set()
+        # The hashes of the names from `note_named`.
+        self._named: set[int] = set()
         self._deleted_ms: dict[str, float] = {}
         self._known_lists: set[int] = set()
         self._searches = 0
@@ -177,31 +189,34 @@ class KnownTopics:
         """Returns the name of the known topic with this id, or None if there is no such topic."""
         return self._names.get(topic_id)
 
-    def find_new(self, payload: bytes, api_version: int) -> Pausing[NewTopics | None]:
+    def find_new(self, payload: bytes, api_version: int, *, is_listing: bool = False) -> Pausing[NewTopics | None]:
         """Returns the new topics in a Metadata response, or None if there are none. Also records the topics that the
         response reports as missing.
+
+        Args:
+            is_listing: the client has asked for all topics. Only then is `NewTopics.of_strangers` set.
 
         Raises:
             codec.CodecError: the response is malformed.
         """
         start = response_body_offset(payload, ApiKey.METADATA, api_version)
         if COMPILED and len(payload) > _SUMMED_BYTES_MAX:
-            return (yield from self._search(payload, api_version, start))
+            return (yield from self._search(payload, api_version, start, is_listing=is_listing))
         checksum = yield from checksum_of_topics(payload, api_version, start)
         if checksum in self._known_lists:
             return None
         revision = self.revision
-        new = yield from self._search(payload, api_version, start)
+        new = yield from self._search(payload, api_version, start, is_listing=is_listing)
         if new is None and self.revision == revision:
             if len(self._known_lists) >= _LISTS_MAX:
                 self._known_lists.clear()
             self._known_lists.add(checksum)
         return new
 
-    def _search(self, payload: bytes, api_version: int, start: int) -> Pausing[NewTopics | None]:
+    def _search(self, payload: bytes, api_version: int, start: int, *, is_listing: bool) -> Pausing[NewTopics | None]:
         self._searches += 1
         search = self._searches
-        found = _Found(payload, api_version)
+        named, strangers = _Found(payload, api_version), _Found(payload, api_version)
         topic = topic_cursor(payload, api_version, start)
         pause_at = topic.end + _KNOWN_PAUSE_BYTES
         while topic.left:
@@ -211,7 +226,8 @@ class KnownTopics:
                 pause_at = topic.end + _KNOWN_PAUSE_BYTES
                 continue
             name = topic.name()
-            if self._classify(name, topic, found):
+            found = strangers if is_listing and not self._is_named(name) else named
+            if self._classify(name, topic, found) and len(named.topics) + len(strangers.topics) < TOPICS_MAX:
                 new = found.topics[name] = KnownTopic(topic.topic_id(), topic.partition_count, search)
                 if new.topic_id:
                     found.names[new.topic_id] = name
@@ -221,18 +237,17 @@ class KnownTopics:
             if found.is_pause_due(topic):
                 yield
                 pause_at = topic.end + _KNOWN_PAUSE_BYTES
-        if not (found.topics or found.awaited):
-            return None
-        # After a topic was missing, the same bytes may describe a recreated topic, which needs its own wait.
-        checksum = crc32(self.revision.to_bytes(8), found.checksum)
-        return NewTopics(checksum, found.topics, found.leaders, found.untracked, found.awaited, found.names)
+        of_strangers = replace(strangers.result(self.revision), is_of_strangers=True) if strangers else None
+        return named.result(self.revision, of_strangers) if named or strangers else None
+
+    def _is_named(self, name: str) -> bool:
+        return hash(name) in self._named or name in self._missing
 
     def _classify(self, name: str, topic: TopicCursor, found: "_Found") -> bool:
         """Returns whether a topic in a Metadata response is new, so that a wait for its leaders has to start.
 
         A topic that does not exist is recorded as missing. A topic that already has a wait is added to
-        ``found.awaited``. The result is also False if the name is longer than `NAME_CHARS_MAX`, or if ``found`` already
-        has `TOPICS_MAX` topics.
+        ``found.awaited``. The result is also False if the name is longer than `NAME_CHARS_MAX`.
         """
         if len(name) > NAME_CHARS_MAX:
             return False
@@ -244,7 +259,7 @@ class KnownTopics:
         if (earlier := self._awaited.get(name)) and earlier.topics[name].includes(topic):
             found.awaited[name] = earlier.checksum
             return False
-        return len(found.topics) < TOPICS_MAX and name not in found.topics
+        return name not in found.topics
 
     def wait_begun(self, new: NewTopics) -> None:
         """Records that the sidecar has started to wait for the leaders of the topics in ``new``.
@@ -285,6 +300,17 @@ class KnownTopics:
         for name in sorted(self._topics, key=lambda name: self._topics[name].last_search)[:count]:
             self._forget(name)
         self._increase_revision()
+
+    def note_named(self, names: Iterable[str]) -> None:
+        """Records that a client creates these topics, adds partitions to them, or asks for them by name. They are then
+        never in `NewTopics.of_strangers`.
+
+        All names are forgotten once there are more than `TOPICS_MAX`. That is safe, because the first request for a
+        stranger's topic waits for the topic's leaders.
+        """
+        self._named.update(map(hash, names))
+        if len(self._named) > TOPICS_MAX:
+            self._named.clear()
 
     def note_created(self, names: Iterable[str]) -> None:
         """Records that a client has created these topics with CreateTopics, so that they are not mistaken for
@@ -363,6 +389,15 @@ class _Found:
         # The total size in bytes of the unknown topics so far, without the current topic.
         self._read_bytes = 0
         self._pace = Pace(0)
+
+    def __bool__(self) -> bool:
+        return bool(self.topics or self.awaited)
+
+    def result(self, revision: int, of_strangers: NewTopics | None = None) -> NewTopics:
+        """Returns the collected topics. ``revision`` is `KnownTopics.revision`."""
+        # After a topic was missing, the same bytes may describe a recreated topic, which needs its own wait.
+        checksum = crc32(revision.to_bytes(8), self.checksum)
+        return NewTopics(checksum, self.topics, self.leaders, self.untracked, self.awaited, self.names, of_strangers)
 
     def add_leaders(self, name: str, topic: TopicCursor, *, appeared: bool) -> Pausing[None]:
         """Adds each partition of a new topic to the `LedPartitions` of the partition's leader."""

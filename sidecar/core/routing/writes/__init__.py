@@ -37,7 +37,8 @@ In this example, broker 3 applies each change a second late:
 The other modules handle special cases:
 
 - Topics can also appear without a client's write. `leader_waits` and `coordinator_waits` hold the responses that first
-  tell a client of these topics.
+  tell a client of these topics. If a listing of all topics is not held, `early_listings` delays the first request for
+  such a topic.
 - `write_searches` confirms writes on a cluster that does not report the log head or the brokers' metadata offsets.
 - `unfound_writes` keeps the writes that such a search has not confirmed, for `final_wait`.
 - `unapplied_writes` covers the group coordinators, which are the last to learn of new and deleted topics.

@@ -446,7 +446,9 @@ class Responses:
         if request.api_key != ApiKey.METADATA or request.kind is not Kind.READ or not waits.is_enabled:
             return None
         cluster = self._driver.core.cluster
-        found = yield from cluster.log.topics.find_new(payload, request.api_version)
+        found = yield from cluster.log.topics.find_new(
+            payload, request.api_version, is_listing=request.lists_all_topics
+        )
         if self._topics_revision != cluster.log.topics.revision:
             # In versions without topic ids, the response for a recreated topic may have the same bytes as before.
             self._topics_revision = cluster.log.topics.revision
