@@ -66,7 +66,7 @@ async def test_unused_port_of_the_range_for_brokers_works():
             assert "ready" in await sidecar.ready()
 
 
-@pytest.mark.logs("is not used")
+@pytest.mark.logs("a port of this sidecar")
 async def test_own_port_is_not_used_after_a_reload(caplog):
     async with FakeCluster() as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()

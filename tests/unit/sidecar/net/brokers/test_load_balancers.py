@@ -6,7 +6,7 @@ from tests.support.address import Address
 from tests.support.fake_login import FakeSasl
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import SILENCE, delay, ignore, wait
-from tests.unit.sidecar.net.brokers.test_bootstrap_watch import (
+from tests.unit.sidecar.net.brokers.two_clusters import (
     FORMER,
     NAME,
     PORT,
