@@ -123,7 +123,10 @@ class Reachability:
         """
         listed = self._cluster.members.addresses
         if node_id is None:
-            states = {self.state(each) for each in listed} or {self._states[None]}
+            # At a switch of cluster, a node id is unwatched and then watched again. Refusing in between would reset the
+            # clients that wait in the port's queue.
+            states = {self.state(each) if each in self._servers else PortState.QUEUES for each in listed}
+            states = states or {self._states[None]}
             return next(state for state in PortState if state in states)
         if node_id in listed:
             return self._states.get(node_id, PortState.ACCEPTS)

@@ -1,5 +1,7 @@
 """A load balancer keeps its address and is pointed to another cluster, while the former cluster still runs."""
 
+import socket
+
 import pytest
 
 from tests.support.address import Address
@@ -59,6 +61,18 @@ async def test_new_job_follows(network, server, after_s):
         assert await new_client_finds(sidecar) == await direct_client_finds(network) == "new"
         await wait(5)
         assert sidecar.close_causes == {}
+
+
+@in_simulated_time
+async def test_waiting_client_is_not_reset_by_the_switch(network):
+    async with two_clusters(network) as sidecar:
+        point_to_new_cluster(network, sidecar)
+        await wait(35)
+        bind = sidecar.app.config.listeners[0].bind
+        with socket.create_connection((bind.host, bind.port)) as client:
+            await wait(4)
+            assert (served(sidecar), sidecar.counters.client_connections) == ("new", 1)
+            assert client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0
 
 
 @in_simulated_time
