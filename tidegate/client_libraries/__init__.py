@@ -17,7 +17,6 @@ from typing import Any, Final, Literal, Self, TypeAlias
 
 from tidegate.client_libraries.flushing import close_interrupted_consumer, close_producers
 from tidegate.client_libraries.open_clients import OpenClients
-from tidegate.runtime.install_advice import install_command
 
 Library: TypeAlias = Literal["confluent-kafka", "kafka-python", "aiokafka"]
 Role: TypeAlias = Literal["admin", "producer", "consumer"]
@@ -76,7 +75,7 @@ def client_class(library: Library, role: Role, *, serializes: bool = False) -> A
     except ModuleNotFoundError as error:
         if error.name is None or not module.startswith(error.name):
             raise
-        raise ModuleNotFoundError(f"{library} is not installed: {install_command(library)}", name=error.name) from error
+        raise ModuleNotFoundError(f"{library} is not installed: pip install {library}", name=error.name) from error
 
 
 def with_serializers(

@@ -7,7 +7,6 @@ Nothing here knows Kafka's protocol.
   cannot freeze, and `uwsgi` detects the process in which no thread may run.
 - `stderr_queue` writes to standard error without blocking. `printable` and `printable_console` escape control
   characters, so that a name from a client or a broker cannot control the terminal.
-- `install_advice` builds the command that installs a missing package.
 - `required_guarantee` compares a reported guarantee with a required guarantee. Both the sidecar and the commands that
   only query a sidecar use it.
 """

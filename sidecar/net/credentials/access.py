@@ -21,7 +21,6 @@ from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity, Sasl
 from tidegate.config.tls import TlsContext, client_context
 from tidegate.config.values import HostPort
-from tidegate.runtime.install_advice import install_command
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.net.credentials.sasl import Credentials, Login
 from tidegate.sidecar.net.credentials.secret_file import SecretFile
@@ -130,7 +129,10 @@ def _kerberos(sasl: Sasl) -> "Kerberos | None":
     try:
         from tidegate.sidecar.net.credentials.kerberos import Kerberos
     except ImportError as error:
-        reason = f"needs the package gssapi ({error}): {install_command('gssapi')}, or an image with KERBEROS=true"
+        reason = (
+            f"needs the package gssapi ({error}): install Tidegate with its extra `kerberos` "
+            "(docs/deploy.md#installing), or use an image with KERBEROS=true"
+        )
         raise ConfigError([Fault(name="GSSAPI", reason=reason)]) from None
     return Kerberos(sasl, _retries(sasl))
 

@@ -23,7 +23,6 @@ from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import SECRET_BYTES_MAX
 from tidegate.config.sidecar import Sasl
-from tidegate.runtime.install_advice import install_command
 from tidegate.sidecar.net.credentials.jwt import claims_of, json_object
 from tidegate.sidecar.net.credentials.sasl import BEARER_TOKEN
 from tidegate.sidecar.net.credentials.token_endpoint import prepare_request, request_token
@@ -50,8 +49,10 @@ def token_source(sasl: Sasl, advice: Advice = OF_CONFIG_FILE) -> Callable[[], To
             )
         return partial(_from_command, sasl.token_command)
     if find_spec("aws_msk_iam_sasl_signer") is None:
-        command = install_command("aws-msk-iam-sasl-signer-python")
-        reason = f"needs AWS's signer: {command}, or an image with MSK=true"
+        reason = (
+            "needs AWS's signer: install Tidegate with its extra `msk` (docs/deploy.md#installing), or use an image "
+            "with MSK=true"
+        )
         raise ConfigError([Fault(name="AWS_MSK_IAM", reason=reason)])
     region = sasl.aws_region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     if not region:

@@ -120,4 +120,4 @@ def test_the_missing_extra_is_named(read, monkeypatch):
         monkeypatch.delattr(f"{package}.{name}", raising=False)
     monkeypatch.setitem(sys.modules, "gssapi", None)
     result = CliRunner().invoke(tidegate, ["wait", "--bootstrap", "127.0.0.1:9", "--command-config", "f"])
-    assert (result.exit_code, "pip install gssapi" in result.stderr) == (2, True)
+    assert (result.exit_code, "its extra `kerberos`" in result.stderr) == (2, True)

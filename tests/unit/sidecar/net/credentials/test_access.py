@@ -211,5 +211,5 @@ def test_wrong_name_is_told_by_its_code(code, said, verdict):
 
 def test_gssapi_without_its_extra_says_what_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "tidegate.sidecar.net.credentials.kerberos", None)
-    with pytest.raises(ConfigError, match="pip install gssapi"):
+    with pytest.raises(ConfigError, match="its extra `kerberos`"):
         Access(sasl(mechanism="GSSAPI"))

@@ -227,7 +227,7 @@ def test_what_is_missing_is_an_error_at_the_start(monkeypatch):
     with pytest.raises(ConfigError, match="AWS_REGION"):
         token_source(Sasl(mechanism="AWS_MSK_IAM"))
     monkeypatch.setattr(token_sources, "find_spec", lambda _: None)
-    with pytest.raises(ConfigError, match="pip install aws-msk-iam-sasl-signer-python"):
+    with pytest.raises(ConfigError, match="its extra `msk`"):
         token_source(Sasl(mechanism="AWS_MSK_IAM"))
 
 
