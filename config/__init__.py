@@ -7,7 +7,6 @@ described in `faults`:
     files                   reads the text
     document, syntax        parse the YAML, and keep the line of each key
     variables, home         replace `${NAME}` in values, and `~/` in paths
-    retired                 rewrites the keys of earlier releases
     clients, frameworks     translate a client's or an application's file, if `cluster.command_config` names one
     validation, values      check each key; `redaction` keeps secrets out of the messages
     rules, backend_rules    check the keys against each other

@@ -16,14 +16,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from pydantic import BaseModel
 
-from tidegate.config import retired
 from tidegate.config.clients.system_properties import system_properties
 from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import Source, file_error, read_text, read_unmarked, text_of
 from tidegate.config.home import expand_home
 from tidegate.config.keys import key_at
 from tidegate.config.origin import Form, Interface, Origin
-from tidegate.config.rules import NEEDS_SIDECAR_IDENTITY, leads_to
+from tidegate.config.rules import NEEDS_ADVERTISED_HOST, NEEDS_SIDECAR_IDENTITY, leads_to
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
@@ -64,6 +63,10 @@ _ADD_IDENTITY: Final = (
     "has a client certificate, so add `--identity sidecar`. The sidecar makes the TLS connections to the brokers, so "
     "they see this certificate for every client. The option is not the default, because every local process that "
     "connects to the sidecar then has the certificate's rights"
+)
+_WILDCARD_LISTEN: Final = (
+    "is a wildcard address, which clients cannot be sent to. Give an address that they can connect to, such as "
+    "127.0.0.1, or use --config with a file that sets the listener's `bind` and `advertised_host`"
 )
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
@@ -386,7 +389,6 @@ def from_arguments(
         tree["admin"] = {"bind": admin}
     consistency = {"level": level, "write_barrier": write_barrier}
     tree["consistency"] = {key: value for key, value in consistency.items() if value is not None}
-    warnings, _ = retired.upgrade(tree, retired.SIDECAR)
     config, violations = validate(SidecarConfig, tree)
     if identity is None and (unasked := (("listeners", 0, "identity"), NEEDS_SIDECAR_IDENTITY)) in violations:
         # The user has not passed `--identity`, so report the error for the file, not for that option.
@@ -395,14 +397,12 @@ def from_arguments(
     faults = [*(_option_fault(at, reason) for at, reason in violations), *faults]
     if faults or config is None:
         raise ConfigError(faults)
-    for at, reason in warnings:
-        log.warning("%s", _option_fault(at, reason))
     return config
 
 
 def _option_fault(path: KeyPath, reason: str) -> Fault:
     name = next((option for at, option in _OPTIONS.items() if path[: len(at)] == at), "arguments")
-    return Fault(name=name, reason=reason)
+    return Fault(name=name, reason=_WILDCARD_LISTEN if reason == NEEDS_ADVERTISED_HOST else reason)
 
 
 def _document(text: str, name: str, environment: Mapping[str, str] | None = None) -> Document:
@@ -473,14 +473,12 @@ def _from_document(model: type[Model], document: Document, tree: Plain, depth: i
     """
     faults = list(document.faults)
     config = None
-    warnings, refused = retired.upgrade(tree, retired.SIDECAR if model is SidecarConfig else retired.BACKEND)
     if () not in document.faulty:
         config, violations = validate(model, tree)
-        places = ((at[depth:], reason) for at, reason in (*refused, *violations))
+        places = ((at[depth:], reason) for at, reason in violations)
         faults += (document.invalid(at, reason) for at, reason in places if not document.is_faulty(at))
     if faults or config is None:
         raise ConfigError(faults)
-    warnings += ((at, "is taken as text; an environment variable has braces: `${NAME}`") for at in document.unbraced)
-    for at, reason in sorted(warnings, key=lambda warning: document.line(warning[0])):
-        log.warning("%s", document.fault(at, reason))
+    for at in sorted(document.unbraced, key=document.line):
+        log.warning("%s", document.fault(at, "is taken as text; an environment variable has braces: `${NAME}`"))
     return config

@@ -33,6 +33,7 @@ Violation: TypeAlias = tuple[KeyPath, str]
 """An error in a section. It consists of the key's path, relative to the section, and the error message."""
 
 RULES_VIOLATED = "rules_violated"
+NEEDS_ADVERTISED_HOST = "bind has a wildcard address: name the host that clients connect to"
 NEEDS_SIDECAR_IDENTITY = (
     "must be sidecar: the sidecar terminates TLS, so brokers see its certificate and not the client's"
 )
@@ -197,7 +198,7 @@ def listener_faults(listener: Listener) -> Iterator[Violation]:
     `advertised_host`, and the bootstrap port must not be one of the `node_ports`.
     """
     if listener.bind.is_wildcard and listener.advertised_host is None:
-        yield ("advertised_host",), "bind has a wildcard address: name the host that clients connect to"
+        yield ("advertised_host",), NEEDS_ADVERTISED_HOST
     if listener.bind.port in listener.node_ports:
         yield ("node_ports",), f"must not contain the port of bind ({listener.bind.port})"
     advertised = listener.advertised_node_ports

@@ -14,7 +14,6 @@ from typing import Annotated, Any, Final, TypeAlias, get_origin
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
-from tidegate.config import retired
 from tidegate.config.changes import is_reloadable
 from tidegate.config.keys import ANY, Key, Pattern, keys_of
 from tidegate.config.sidecar import SidecarConfig
@@ -26,11 +25,7 @@ CHART: Final = Path(__file__).parent / "chart"
 KEYS: Final = keys_of(SidecarConfig)
 _TEXT: Final[Schema] = {"minLength": 1, "if": {"type": "integer"}, "then": {"type": "string"}}
 """For the types string and number: the sidecar reads `1.5` as text, but not `15`."""
-_FORMER_VALUES: Final[dict[str, Schema]] = {
-    "consistency.wait_timeout_ms": {"type": "integer", "minimum": 1, "maximum": 99},
-}
-"""What `retired` rewrites in keys that still exist."""
-_OTHER_WORDS: Final = {"consistency.write_barrier": ("committed",), "logging.level": ("warn",)}
+_OTHER_WORDS: Final = {"logging.level": ("warn",)}
 """The words that are read as one of a key's choices."""
 
 
@@ -61,9 +56,7 @@ def _json(value: object) -> str:
 
 
 def _section(at: Pattern) -> Schema:
-    former = (tuple(pattern.split(".")) for pattern in retired.SIDECAR)
-    properties: Schema = {pattern[-1]: {} for pattern in former if pattern[:-1] == at}
-    properties |= {name: _key(KEYS[(*at, name)]) for name in KEYS[at].entry_names}
+    properties = {name: _key(KEYS[(*at, name)]) for name in KEYS[at].entry_names}
     return {"type": ["object", "null"], "additionalProperties": False, "properties": properties}
 
 
@@ -72,9 +65,7 @@ def _key(key: Key) -> Schema:
         return {"type": ["array", "null"], "minItems": 1, "items": _section((*key.pattern, ANY))}
     if key.is_section:
         return _section(key.pattern)
-    schema = _value(key, _acceptor(key))
-    former = _FORMER_VALUES.get(str(key))
-    return schema if former is None else {"if": former, "else": schema}
+    return _value(key, _acceptor(key))
 
 
 def _acceptor(key: Key) -> Callable[[object], bool]:

@@ -9,6 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
 
+from tests.support.kafka.ports import free_ports
+from tests.support.sidecar import SidecarProcess
 from tidegate.config.backend import BackendConfig
 from tidegate.config.changes import changes
 from tidegate.config.cluster_arguments import load_cluster
@@ -82,10 +84,16 @@ def test_eventual_in_any_case_holds_no_write():
     assert parse_sidecar(f"{SIDECAR}consistency: {{level: EVENTUAL}}", "f").consistency.write_barrier == "none"
 
 
-def test_retired_keys_in_any_case():
-    keys = "level: EVENTUAL, write_barrier: COMMITTED, apis: {Metadata: {level: SESSION, depth: VISIBLE}}"
-    consistency = parse_sidecar(f"{SIDECAR}consistency: {{{keys}}}", "f").consistency
-    assert (consistency.level, consistency.write_barrier) == ("session", "none")
+def test_a_dollar_without_braces_is_text_and_stays_out_of_the_log(caplog):
+    assert str(parse_sidecar(f"{SIDECAR}state_file: $HOME/ports", "f").state_file) == "$HOME/ports"
+    assert caplog.messages == ["f:2: state_file: is taken as text; an environment variable has braces: `${NAME}`"]
+
+
+def test_warnings_have_the_format_of_the_log(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    settings = {"state_file": "$NAME", "logging": {"format": "json"}}
+    with SidecarProcess(f"127.0.0.1:{free_ports(1)[0]}", settings=settings, wait=False) as sidecar:
+        assert json.loads(sidecar.wait_for_line("is taken as text"))["level"] == "warning"
 
 
 def test_options_in_any_case():

@@ -15,7 +15,6 @@ from tests.support.charts import CHART
 from tests.support.programs import program
 from tests.support.recipes import ROOT
 from tests.unit.deploy.manifests import configured, helm, manifests
-from tidegate.config import retired
 from tidegate.config.faults import ConfigError
 from tidegate.config.keys import ANY, keys_of
 from tidegate.config.load import parse_sidecar
@@ -25,8 +24,24 @@ SCHEMA = jsonschema.Draft7Validator(json.loads((CHART / "values.schema.json").re
 KEYS = [key for key in keys_of(SidecarConfig).values() if key.pattern]
 LEAST = {"cluster": {"bootstrap_servers": "kafka"}}
 SAMPLES = (
-    *(None, True, False, " True", "FALSE", 0, 1, 50, 1000, " +1000 ", 1.5, "", "a", "a,b", "$${a}", "committed"),
-    *("COMMITTED", "Warn", "${A:-1}"),
+    *(
+        None,
+        True,
+        False,
+        " True",
+        "FALSE",
+        0,
+        1,
+        50,
+        1000,
+        " +1000 ",
+        1.5,
+        "",
+        "a",
+        "a,b",
+        "$${a}",
+    ),
+    *("Warn", "${A:-1}"),
     *(
         "127.0.0.1:1",
         "1-99",
@@ -67,7 +82,7 @@ def test_generated_files_are_current():
 
 @pytest.mark.slow
 def test_schema_accepts_each_value_that_check_does():
-    cases = [(tuple(name.split(".")), value) for name in retired.SIDECAR for value in SAMPLES]
+    cases = []
     for key in KEYS:
         words = [form for word in key.choices for form in (word, f" {word.swapcase()} ")]
         cases += [(key.pattern, value) for value in (*SAMPLES, *words, *(key.bounds or ()))]
@@ -95,6 +110,11 @@ def test_schema_refuses_misspelt_keys_and_words_and_numbers_out_of_range():
     cases = [((*key.pattern[:-1], f"{key.pattern[-1]}x"), None) for key in KEYS if key.pattern[-1] != ANY]
     cases += [(key.pattern, f"{key.choices[0]}x") for key in KEYS if key.choices]
     cases += [(key.pattern, value) for key in KEYS if key.bounds for value in (-1, key.bounds[1] + 1, "10s")]
+    cases += [
+        (("consistency", "write_barrier"), "committed"),
+        (("consistency", "wait_timeout_ms"), 5),
+        (("fleet",), {}),
+    ]
     cases += [(("cluster", "security", "sasl", "client_id"), 12345), (("cluster", "bootstrap_servers"), [])]
     for config in (with_value(*case) for case in cases):
         assert not is_valid(config)
