@@ -21,6 +21,8 @@ class Issuer(HTTPServer):
     """Knows the client alice.
 
     Attributes:
+        login: the header Authorization that is accepted.
+        logins: that header of each request for a token.
         forms: of the requests for tokens.
         bodies: of the same, as they were sent.
         response: status and body instead of a token, if set.
@@ -35,6 +37,8 @@ class Issuer(HTTPServer):
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}/token"
         self.key = rsa.generate_private_key(65537, 2048)
         self.lifetime_s = 3600
+        self.login = LOGIN
+        self.logins = []
         self.forms = []
         self.bodies = []
         self.response = None
@@ -69,6 +73,7 @@ class _Handler(BaseHTTPRequestHandler):
         issuer = self.server
         issuer.bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
         issuer.forms.append(dict(parse_qsl(issuer.bodies[-1])))
+        issuer.logins.append(self.headers["Authorization"])
         fault = issuer.faults.pop(0) if issuer.faults else None
         if isinstance(fault, threading.Event):
             fault.wait()
@@ -78,7 +83,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._respond(fault, {})
         elif issuer.response is not None:
             self._respond(*issuer.response)
-        elif self.headers["Authorization"] != LOGIN:
+        elif self.headers["Authorization"] != issuer.login:
             self._respond(401, {"error": "invalid_client", "error_description": self.headers["Authorization"]})
         else:
             self._respond(200, {"access_token": issuer.token(), "expires_in": issuer.lifetime_s})

@@ -10,7 +10,7 @@ import re
 import ssl
 import urllib.request
 from typing import Any, Final
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, quote_plus, urlencode, urlsplit
 
 from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.clients.kcat_lines import backslash_advice
@@ -27,6 +27,38 @@ _NOT_RETRIED: Final = frozenset({*range(300, 408), *range(409, 416), 501, 505})
 
 These are the statuses that Kafka's HttpJwtRetriever does not retry, and redirects, which the sidecar does not follow.
 """
+_REJECTED: Final = frozenset({400, 401, 403})
+_NOT_ABOUT_THE_CLIENT: Final = frozenset({"invalid_scope", "invalid_target", "unsupported_grant_type"})
+
+
+class ClientRejected(NoToken):
+    """Raised when the token endpoint refuses a request, and the client id or the client secret may be the cause."""
+
+
+class TokenEndpoint:
+    """Requests tokens, and finds out whether the endpoint wants the client id and the client secret form-encoded.
+
+    RFC 6749, 2.3.1, requires that encoding, but many issuers do not decode. So after a rejection, the other form is
+    tried once, and is kept if it works. Settings from a Kafka client's properties are sent only as that client would
+    send them.
+    """
+
+    def __init__(self, sasl: Sasl, advice: Advice) -> None:
+        self._sasl = sasl
+        self._advice = advice
+        self._encodes = False
+
+    def request(self) -> bytes:
+        """Returns the result of `request_token`, and raises its errors."""
+        sasl, encodes = self._sasl, self._encodes
+        try:
+            return request_token(sasl, self._advice, encodes=encodes)
+        except ClientRejected:
+            if self._advice.origin.form != "keys" or _login(sasl, encodes=True) == _login(sasl, encodes=False):
+                raise
+        response = request_token(sasl, self._advice, encodes=not encodes)
+        self._encodes = not encodes
+        return response
 
 
 class _Handler(urllib.request.HTTPSHandler, urllib.request.HTTPHandler):
@@ -51,7 +83,17 @@ class _Handler(urllib.request.HTTPSHandler, urllib.request.HTTPHandler):
         return super().do_open(Connection, req, **arguments)
 
 
-def prepare_request(sasl: Sasl) -> tuple[urllib.request.OpenerDirector, urllib.request.Request]:
+def _login(sasl: Sasl, *, encodes: bool) -> str:
+    """Returns the client id and the client secret in the form for HTTP's Basic authentication."""
+    assert sasl.client_id, "validated by the configuration"
+    assert sasl.client_secret_file, "validated by the configuration"
+    parts = sasl.client_id, read_secret(sasl.client_secret_file, "client_secret_file")
+    return base64.b64encode(":".join(map(quote_plus, parts) if encodes else parts).encode()).decode()
+
+
+def prepare_request(
+    sasl: Sasl, *, encodes: bool = False
+) -> tuple[urllib.request.OpenerDirector, urllib.request.Request]:
     """Builds the HTTP request for a token, and the urllib opener that sends the request.
 
     The files are read on every call, so that a replaced client secret or CA certificate takes effect.
@@ -60,7 +102,6 @@ def prepare_request(sasl: Sasl) -> tuple[urllib.request.OpenerDirector, urllib.r
         ConfigError: a file cannot be used.
     """
     assert sasl.token_endpoint, "validated by the configuration"
-    assert sasl.client_secret_file, "validated by the configuration"
     # This opener does not follow redirects, because a redirect would send the secret to another server.
     opener, url = urllib.request.OpenerDirector(), urlsplit(sasl.token_endpoint)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -76,8 +117,7 @@ def prepare_request(sasl: Sasl) -> tuple[urllib.request.OpenerDirector, urllib.r
             opener.add_handler(urllib.request.ProxyHandler())
     opener.add_handler(_Handler(context, sasl.token_read_timeout_ms / 1000))
     opener.add_handler(urllib.request.UnknownHandler())
-    secret = read_secret(sasl.client_secret_file, "client_secret_file")
-    login = base64.b64encode(f"{sasl.client_id}:{secret}".encode()).decode()
+    login = _login(sasl, encodes=encodes)
     form = {"grant_type": "client_credentials"} | ({"scope": sasl.scope} if sasl.scope else {})
     form |= (parameter.partition("=")[::2] for parameter in sasl.token_parameters)
     headers = {"Authorization": f"Basic {login}", "Accept": "application/json", "User-Agent": "tidegate"}
@@ -85,15 +125,18 @@ def prepare_request(sasl: Sasl) -> tuple[urllib.request.OpenerDirector, urllib.r
     return opener, urllib.request.Request(sasl.token_endpoint, body, headers)  # noqa: S310 - HTTP only
 
 
-def request_token(sasl: Sasl, advice: Advice = OF_CONFIG_FILE) -> bytes:
+def request_token(sasl: Sasl, advice: Advice = OF_CONFIG_FILE, *, encodes: bool = False) -> bytes:
     """Requests a token from the endpoint, and returns the JSON response, which contains `access_token`.
+
+    Args:
+        encodes: form-encode the client id and the client secret.
 
     Raises:
         NoToken: the request has failed. The error is retriable if Kafka's client would retry, unless the endpoint's
             certificate is not trusted.
         ConfigError: a file cannot be used.
     """
-    opener, request = prepare_request(sasl)
+    opener, request = prepare_request(sasl, encodes=encodes)
     endpoint = f"the token endpoint at {request.host}"
     try:
         with opener.open(request, timeout=sasl.token_connect_timeout_ms / 1000) as response:
@@ -116,6 +159,8 @@ def request_token(sasl: Sasl, advice: Advice = OF_CONFIG_FILE) -> bytes:
     if not is_retriable and sasl.client_secret_file:
         remedy += backslash_advice(read_secret(sasl.client_secret_file, "client_secret_file"), "secret")
     reason = f"{endpoint} responds with HTTP {status} and {code[0] if code else 'no token'}{remedy}"
+    if status in _REJECTED and not (code and code[0] in _NOT_ABOUT_THE_CLIENT):
+        raise ClientRejected(reason)
     raise NoToken(reason, is_retriable=is_retriable)
 
 

@@ -25,7 +25,7 @@ from tidegate.config.files import SECRET_BYTES_MAX
 from tidegate.config.sidecar import Sasl
 from tidegate.sidecar.net.credentials.jwt import claims_of, json_object
 from tidegate.sidecar.net.credentials.sasl import BEARER_TOKEN
-from tidegate.sidecar.net.credentials.token_endpoint import prepare_request, request_token
+from tidegate.sidecar.net.credentials.token_endpoint import TokenEndpoint, prepare_request
 from tidegate.sidecar.net.credentials.token_renewal import NoToken, Token
 
 COMMAND_TIMEOUT_S: Final = 25.0
@@ -41,7 +41,7 @@ def token_source(sasl: Sasl, advice: Advice = OF_CONFIG_FILE) -> Callable[[], To
     """
     if sasl.token_endpoint is not None:
         prepare_request(sasl)
-        return partial(_from_endpoint, sasl, advice)
+        return partial(_from_endpoint, TokenEndpoint(sasl, advice))
     if sasl.token_command:
         if shutil.which(sasl.token_command[0]) is None:
             raise ConfigError(
@@ -99,9 +99,9 @@ def _seconds(read: Callable[[], Any]) -> float | None:
     return None
 
 
-def _from_endpoint(sasl: Sasl, advice: Advice) -> Token:
+def _from_endpoint(endpoint: TokenEndpoint) -> Token:
     asked_s = time.time()
-    return read_token_response(request_token(sasl, advice), asked_s)
+    return read_token_response(endpoint.request(), asked_s)
 
 
 def _from_command(command: tuple[str, ...]) -> Token:
