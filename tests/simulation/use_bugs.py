@@ -40,7 +40,7 @@ def _first_broker(patch):
 
     def end_early(self, woken_by):
         if any(map(self.writes[-1].is_proven_at, self.given_up.still_awaited)):
-            self.writes.clear()
+            self.lifecycle.pending.clear()
         try_complete(self, woken_by)
 
     patch.setattr(PendingWrites, "try_complete", end_early)

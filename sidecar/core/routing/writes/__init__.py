@@ -8,19 +8,19 @@ that decide who waits:
     `write`       which topics and other resources a write changes, and which brokers are known to have the write
     `use_table`   when each client first used a topic, group, transactional id or user
 
-Read `write_barrier` first. `sidecar.core` defines most terms. This package adds two:
+Read `lifecycle` first, which has the states of a write, and then `write_barrier`. `sidecar.core` defines most terms.
+This package adds two:
 
     series           consecutive writes of one client id, with pauses of at most `bulk_jobs.GAP_MS`
     bulk job         a series that has waited for brokers for `bulk_jobs.BULK_MS`, and for most of its duration
 
-A write is *confirmed* at a broker (identifiers say "proven") once the broker reports a later offset of the metadata
-log, or passes a *check*. A check is a request that asks for the written object and changes nothing (`broker_checks`).
-The list of brokers must be at least as recent as the write (`cluster.broker_lists`). Until a write is confirmed at all
-brokers in that list, the write is in one of three states:
+A write is *confirmed* at a broker (identifiers say "proven") once its metadata offsets show that it has applied
+the write, or once it passes a *check*. A check is a request that asks for the written object and changes nothing
+(`broker_checks`). It counts only if no older object can pass it (`valid_checks`, with facts from `sent_writes` and
+`absence`). The list of brokers must be at least as recent as the write (`cluster.broker_lists`).
 
-    held       `write_barrier` has not yet sent the response to the writer
-    pending    the response was sent. The write is in `pending_writes`, and requests that depend on it wait (`uses`)
-    expired    ``wait_timeout_ms`` has passed, and late brokers are in `given_up_brokers`. Only `final_wait` still waits
+While a write is *held*, the writer waits. While it is *pending*, the requests that depend on it wait (`uses`). After
+``wait_timeout_ms`` it is *expired*, the late brokers are in `given_up_brokers`, and only `final_wait` still waits.
 
 In this example, broker 3 applies each change a second late:
 
@@ -41,6 +41,5 @@ The other modules handle special cases:
   such a topic.
 - `write_searches` confirms writes on a cluster that does not report the log head or the brokers' metadata offsets.
 - `unfound_writes` keeps the writes that such a search has not confirmed, for `final_wait`.
-- `unapplied_writes` covers the group coordinators, which are the last to learn of new and deleted topics.
 - `unlisted_brokers` releases a held response before the client closes its connection to a broker that has left.
 """

@@ -100,11 +100,7 @@ class AbsenceLookup(DelayedOperation):
             self._absent[verifier.node_id] = _Absent(verifier.incarnation, offset)
 
     def on_expiration(self) -> None:
-        """Stops asking, and keeps the results."""
-        self.end()
-
-    def end(self) -> None:
-        """Stops asking, and ignores later responses. Call this when the write's response has arrived."""
+        """Stops asking, and keeps the results. Also call this when the write's response has arrived."""
         if self.is_waiting:
             self._requests.purgatory.remove(self)
         self._asking.clear()

@@ -51,6 +51,7 @@ class FinalWait(DelayedOperation):
         self._purgatory = purgatory
         self._cluster = purgatory.cluster
         self._pending = pending
+        self._unfound = pending.lifecycle.unfound
         self._is_strict = False
         self._moved_ms: dict[NodeId, float] = {}
         # The state of each broker when it last responded. A broker that is down has no offsets in the `View`.
@@ -85,7 +86,7 @@ class FinalWait(DelayedOperation):
         """Sends the checks that are due, and ends the wait if no broker is left to wait for."""
         purgatory = self._purgatory
         now_ms = purgatory.turn.now_ms
-        retry_ms = self._pending.unfound.send_checks(self, self._awaited_brokers()) if self._is_strict else NEVER_MS
+        retry_ms = self._unfound.send_checks(self, self._awaited_brokers()) if self._is_strict else NEVER_MS
         if retry_ms is None:
             purgatory.pause(self)
             return
@@ -122,7 +123,7 @@ class FinalWait(DelayedOperation):
         if self._is_strict:
             unreached = [broker for broker in self._listed_brokers() if not self._was_reached(broker)]
             node_ids = {broker.node_id for broker in self._behind(writes, unreached)}
-            if node_ids := node_ids | self._pending.unfound.not_found_at(unreached):
+            if node_ids := node_ids | self._unfound.not_found_at(unreached):
                 self._warn(f"{_ENDING} {broker_names(sorted(node_ids))}, which this sidecar has never reached")
 
     def _watch(self, writes: Sequence[Write], node_ids: frozenset[NodeId], retry_ms: float) -> None:
@@ -134,23 +135,23 @@ class FinalWait(DelayedOperation):
 
     def _writes(self) -> list[Write]:
         """Returns the program's unconfirmed writes that the brokers' metadata offsets can confirm."""
-        writes = [write for write in self._pending.with_expired if not write.is_foreign]
+        writes = [write for write in self._pending.lifecycle.unconfirmed if not write.is_foreign]
         if self._pending.is_supported:
             return writes
         if not self._is_strict:
             return []
-        writes += self._pending.unfound.writes
+        writes += self._unfound.writes
         return [write for write in writes if not (write.bound.head_promised and self._cluster.head_is_refused)]
 
     def _updating_coordinators(self) -> frozenset[NodeId]:
         """Returns the ids of the brokers whose group coordinators may not know yet of a new or deleted topic.
 
-        The writes are already confirmed, so these brokers get only the time that `UnappliedWrites` gives them.
+        The writes are already confirmed, so these brokers get only the time that `Lifecycle.unapplied` gives them.
         """
         pending = self._pending
         if not (pending.is_supported and self._purgatory.settings.write_barrier.awaits_effect):
             return frozenset()
-        writes = pending.unapplied.writes
+        writes = pending.lifecycle.unapplied
         # A pending write that is confirmed may be about to become an unapplied write.
         writes += [write.until_applied() for write in pending.writes if write.deleted or write.creates_logs]
         brokers = filter(pending.given_up.is_worth_waiting_for, self._listed_brokers())
@@ -189,7 +190,7 @@ class FinalWait(DelayedOperation):
             each.node_id: self._standstill_ms(each) if each.visible >= end and _has_reached(each, writes) else NEVER_MS
             for each in behind
         }
-        return until_ms | dict.fromkeys(sorted(self._pending.unfound.not_found_at(brokers)), NEVER_MS)
+        return until_ms | dict.fromkeys(sorted(self._unfound.not_found_at(brokers)), NEVER_MS)
 
     def _standstill_ms(self, broker: Broker) -> float:
         # An idle sidecar probes rarely, so a metadata offset from before this wait does not mean that the broker is

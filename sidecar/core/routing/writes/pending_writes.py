@@ -1,9 +1,5 @@
-"""Tracks pending writes. A metadata write is pending if the client has received the response, but some broker is not
-yet known to have the change. A write's offset is an offset of the metadata log. A broker that has reached this offset
-has the write.
-
-`Uses`, the routing of reads, `WriteBarrier` and `FinalWait` all query this list. None of them stores its own offset for
-a write.
+"""Waits until the brokers have the pending writes, and says which requests depend on them. A write is pending if the
+client has received the response, but some broker is not yet known to have the change (see `lifecycle`).
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,13 +8,12 @@ from typing import Final
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.guarantee import DELAYED_BY_QUOTA
 from tidegate.sidecar.core.cluster.ids import NEVER, UNLISTED, Seq, broker_names
-from tidegate.sidecar.core.cluster.view import Broker, Head, View
+from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.names import Names, Resource, Use
+from tidegate.sidecar.core.exchanges.names import Resource, Use
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
-from tidegate.sidecar.core.routing.writes.unapplied_writes import UnappliedWrites
-from tidegate.sidecar.core.routing.writes.unfound_writes import UnfoundWrites
+from tidegate.sidecar.core.routing.writes.lifecycle import Lifecycle
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions.bounds import Bound
 
@@ -27,33 +22,20 @@ QUIET_MS: Final = 200
 
 It asks sooner if a client's request is waiting for a pending write.
 """
-WRITES_MAX: Final = 256
-"""The largest number of pending writes. When the list is full, two neighbouring writes are merged into one entry.
-
-The limit is needed because each inspected request is compared with every pending write.
-"""
 
 
 class PendingWrites(DelayedOperation):
-    """The list of pending writes.
-
-    This operation stays in the purgatory until all writes are confirmed, or until ``wait_timeout_ms`` after the last
-    write.
+    """Stays in the purgatory until all pending writes are confirmed, or until ``wait_timeout_ms`` after the last write.
 
     Attributes:
-        writes: the pending writes, in the order in which their responses were sent.
-        expired: the unconfirmed writes that requests no longer wait for, merged into one `Write`.
-        unapplied: the writes that only requests to a group coordinator still wait for.
-        unfound: the unconfirmed writes from a time when ``is_supported`` was False.
+        writes: the list `Lifecycle.pending`, which this class only reads.
         is_silent: do not log a timeout, because `FinalWait` keeps waiting for the same writes.
     """
 
     def __init__(self, purgatory: Purgatory, given_up: GivenUpBrokers) -> None:
         super().__init__(0.0, 0.0)
-        self.writes: list[Write] = []
-        self.expired: Write | None = None
-        self.unapplied = UnappliedWrites(purgatory)
-        self.unfound = UnfoundWrites()
+        self.lifecycle = Lifecycle(purgatory, given_up)
+        self.writes: Sequence[Write] = self.lifecycle.pending
         self.is_silent = False
         self.given_up = given_up
         self.cluster = purgatory.cluster
@@ -71,29 +53,11 @@ class PendingWrites(DelayedOperation):
         """
         return not (self.cluster.head_is_refused or self.cluster.has_no_offsets or self.cluster.without_position)
 
-    @property
-    def with_expired(self) -> Sequence[Write]:
-        """The pending writes, plus ``expired`` as the first item if it is not None. ``expired`` is one `Write` that
-        combines the earlier writes whose wait has timed out.
-        """
-        return self.writes if self.expired is None else [self.expired, *self.writes]
-
     def has_write_before(self, seq: Seq) -> bool:
         """Returns whether the list has a write that became pending before ``seq``. ``seq`` is a time on the sidecar's
         logical clock.
         """
         return bool(self.writes) and self.writes[0].acknowledged < seq
-
-    def is_shown_everywhere(self, write: Write) -> bool:
-        """Returns whether all brokers have reached the write's offset. Brokers that the sidecar has stopped waiting for
-        are ignored.
-
-        These brokers are in `GivenUpBrokers`.
-
-        Returns False if the sidecar's list of brokers may be older than the write, because the list may then omit a
-        broker.
-        """
-        return not write.lacks_list and all(map(write.bound.is_shown_by, self.given_up.still_awaited))
 
     def awaited_by(self, use: Use, brokers: Sequence[Broker]) -> list[Write]:
         """Returns the pending writes that the client request ``use`` has to wait for.
@@ -108,10 +72,10 @@ class PendingWrites(DelayedOperation):
             # but the group coordinator matches patterns against the topic only later.
             writes = [write.without_checks() for write in writes]
         if use.needs_coordinator_image:
-            earlier = [write for write in self.unapplied.writes if not write.deleted and write.delays(use)]
+            earlier = [write for write in self.lifecycle.unapplied if not write.deleted and write.delays(use)]
             writes = earlier + [write.without_checks() if write.creates_logs else write for write in writes]
         if use.offsets_of:
-            deletions = (write for write in (*self.unapplied.writes, *self.writes) if write.deleted)
+            deletions = (write for write in (*self.lifecycle.unapplied, *self.writes) if write.deleted)
             writes += [write.until_applied() for write in deletions if write.deleted.overlaps(use.offsets_of)]
         return [write for write in writes if write.lacking(brokers)]
 
@@ -144,16 +108,8 @@ class PendingWrites(DelayedOperation):
         change.
         """
         purgatory = self._purgatory
-        writes = self.writes
         self._drop_proven()
-        if len(writes) >= WRITES_MAX:
-            # Merge the two neighbours that have the fewest names. Always merging into the oldest write would keep
-            # raising that write's offset.
-            sizes = [len(each.names) for each in writes]
-            at = min(range(len(writes) - 1), key=lambda index: (sizes[index] + sizes[index + 1], -index))
-            writes[at : at + 2] = [writes[at].merged_with(writes[at + 1])]
-        write.acknowledged = purgatory.turn.seq
-        writes.append(write)
+        self.lifecycle.make_pending(write)
         self.since_ms = purgatory.turn.now_ms
         self.deadline_ms = self.since_ms + purgatory.settings.wait_timeout_ms
         if not self.is_waiting:
@@ -161,32 +117,6 @@ class PendingWrites(DelayedOperation):
         purgatory.watch(self, NOTHING, self.since_ms + QUIET_MS)
         if self.has_write_before(self._urgent_before):
             purgatory.wake(self)
-
-    def add_expired(self, write: Write) -> None:
-        """Remembers a write that requests no longer wait for, although some broker might still lack it. All these
-        writes are merged into one `Write`, the attribute ``expired``.
-
-        Does nothing if the write is confirmed at all brokers that report a metadata offset, and the list of brokers is
-        recent enough. It also ignores a write that no client of this sidecar has made.
-        """
-        if write.is_foreign or not (write.lacking(self.cluster.with_position) or write.lacks_list):
-            return
-        earlier = self.expired or write
-        is_shown = self.is_shown_everywhere(earlier)
-        self.expired = earlier.merged_with(write)
-        self.expired.names = Names()
-        if is_shown:
-            self.expired.deleted = write.deleted
-
-    def drop_failed(self) -> None:
-        """Removes the writes that were possibly never committed, because their response was an error such as a timeout.
-
-        Call this during an outage of the controllers, when the sidecar cannot find out whether these writes were
-        committed.
-        """
-        self.writes[:] = [write for write in self.writes if not write.may_not_exist]
-        if self.expired is not None and self.expired.may_not_exist and not self.cluster.head_tracker.replaying:
-            self.expired.bound.relax_for_outage(self.cluster.highest_position)
 
     def prove_soon(self, before: Seq) -> None:
         """Marks the writes that became pending before the logical time ``before`` as urgent. The sidecar then finds out
@@ -197,23 +127,6 @@ class PendingWrites(DelayedOperation):
         See `QUIET_MS`.
         """
         self._urgent_before = max(self._urgent_before, before)
-
-    def head_confirmed(self, head: Head) -> None:
-        """Gives an offset to the writes that have none yet. The offset is ``head``, the current end of the metadata
-        log.
-
-        A write is skipped if ``head`` was requested before the write's response arrived.
-        """
-        for write in self.with_expired:
-            write.resolve(head)
-
-    def on_reset(self) -> None:
-        """Forgets the offsets of all writes, because the metadata log was replaced."""
-        self.expired = None
-        self.unapplied.clear()
-        self.unfound.clear()
-        for write in self.writes:
-            write.on_reset()
 
     def try_complete(self, woken_by: View) -> None:
         """Removes the writes that the brokers are known to have, and stops waiting when no write is left."""
@@ -229,16 +142,15 @@ class PendingWrites(DelayedOperation):
         """Empties the list when the brokers have not got the writes in time. The sidecar also stops waiting for the
         brokers that are still behind.
 
-        The writes are merged into ``expired``, and the brokers are added to `GivenUpBrokers`.
+        The writes expire, and the brokers are added to `GivenUpBrokers`.
 
         Requests that are already waiting keep their own deadlines.
         """
         behind = lacking(self.writes, self.given_up.still_awaited)
         self._purgatory.remove(self)
-        for write in self.writes:
+        for write in list(self.writes):
             self.given_up.add_lagging(behind, write.bound, self.since_ms)
-            self.add_expired(write)
-        self.writes.clear()
+            self.lifecycle.end_wait(write, has_timed_out=True)
         if not self.is_silent:
             names = broker_names([broker.node_id for broker in behind] or [UNLISTED])
             text = (
@@ -255,11 +167,9 @@ class PendingWrites(DelayedOperation):
             if self.writes[0].lacks_list:
                 self.writes[0].request_list()
                 return
-            write = self.writes.pop(0)
-            if write.lacking(brokers):
+            if self.writes[0].lacking(brokers):
                 self.cluster.still_log.record_affected_request()
-            self.unapplied.add(write)
-            self.add_expired(write)
+            self.lifecycle.end_wait(self.writes[0])
 
 
 def lacking(writes: Sequence[Write], brokers: Iterable[Broker]) -> list[Broker]:

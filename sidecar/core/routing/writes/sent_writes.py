@@ -18,7 +18,7 @@ from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
 from tidegate.sidecar.core.messages.requests import request_body
 from tidegate.sidecar.core.routing.writes.absence import AbsenceLookup
-from tidegate.sidecar.core.routing.writes.broker_checks import IN_FLIGHT_MAX, CheckRequests
+from tidegate.sidecar.core.routing.writes.broker_checks import IN_FLIGHT_MAX, CheckReader, CheckRequests
 
 WRITES_MAX: Final = 64
 """How many writes are remembered. The records of a forgotten write count as spare."""
@@ -58,6 +58,12 @@ class SentWrite:
         names = EVERYTHING if rule_of(request) is None else request.names
         self.changed_topics = names if request.api_key in CHANGES_PARTITIONS else Names()
 
+    def forget_lookup(self) -> None:
+        """Stops asking the brokers, and discards their answers."""
+        if self.lookup is not None:
+            self.lookup.on_expiration()
+            self.lookup = None
+
     def certain_records(self) -> OtherWrite | None:
         """Returns the records that the write has certainly added, or None if it may have added none."""
         if not self.rule.only_if_absent:
@@ -83,7 +89,7 @@ class SentWrites:
         after = max(cluster.highest_position, UNKNOWN_OFFSET if cluster.view.head is None else cluster.view.head.offset)
         self._writes[exchange.arrived] = SentWrite(exchange, after, self._purgatory.turn.now_ms)
         if len(self._writes) > WRITES_MAX:
-            self._end_lookup(self._writes.pop(next(iter(self._writes))))
+            self._writes.pop(next(iter(self._writes))).forget_lookup()
 
     def look_at_brokers(self, exchange: Exchange, brokers: Sequence[Broker]) -> None:
         """Probes the brokers, and asks them whether they lack the objects of a write that has just been sent.
@@ -114,19 +120,13 @@ class SentWrites:
             write.received = self._purgatory.turn.seq
             write.writer = None
             if write.lookup is not None:
-                write.lookup.end()
+                write.lookup.on_expiration()
         return write
 
     def reset(self) -> None:
         """Forgets all writes, because their offsets belong to a metadata log that was replaced."""
         while self._writes:
-            self._end_lookup(self._writes.popitem()[1])
-
-    @staticmethod
-    def _end_lookup(write: SentWrite) -> None:
-        if write.lookup is not None:
-            write.lookup.end()
-            write.lookup = None
+            self._writes.popitem()[1].forget_lookup()
 
     def has_unanswered(self, topics: Names) -> bool:
         """Returns whether a write that creates, extends or deletes one of these topics has not got its response.
@@ -142,14 +142,17 @@ class SentWrites:
         )
 
     def without_older_object(
-        self, brokers: Sequence[Broker], rule: Rule, records: Records, own: SentWrite | None, heads: Sequence[Head]
+        self, brokers: Sequence[Broker], reader: CheckReader, own: SentWrite | None, first: Head
     ) -> list[Broker]:
         """Returns those of ``brokers`` at which only the written objects can pass the checks of a write.
 
         Args:
-            heads: log heads that include the write. A later head has more records, but also includes more of the
-                sidecar's other writes with certainty.
+            first: the first log head that includes the write. The latest head is tried too. It has more records, but
+                also includes more of the sidecar's other writes with certainty.
         """
+        rule, records = RULES[reader.api_key], reader.records
+        latest = self._purgatory.cluster.view.head or first
+        heads = [first, latest] if latest.is_confirmed and latest.probe_sent > first.probe_sent else [first]
         others = {head.offset: list(self._included_in(head, own)) for head in heads}
         verdicts: dict[tuple[Offset, Offset | None], bool] = {}
 

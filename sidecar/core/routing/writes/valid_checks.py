@@ -8,9 +8,8 @@ from collections.abc import Callable, Iterator
 from itertools import chain, islice
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.older_objects import RULES
 from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.routing.writes.pending_writes import WRITES_MAX, PendingWrites
+from tidegate.sidecar.core.routing.writes.lifecycle import WRITES_MAX, Lifecycle
 from tidegate.sidecar.core.routing.writes.sent_writes import SentWrites
 from tidegate.sidecar.core.routing.writes.write import Write
 
@@ -22,9 +21,9 @@ class ValidChecks:
         held: returns the held writes.
     """
 
-    def __init__(self, sent: SentWrites, pending: PendingWrites, held: Callable[[], Iterator[Write]]) -> None:
+    def __init__(self, sent: SentWrites, lifecycle: Lifecycle, held: Callable[[], Iterator[Write]]) -> None:
         self._sent = sent
-        self._pending = pending
+        self._lifecycle = lifecycle
         self._held = held
 
     def at(self, write: Write, brokers: list[Broker]) -> list[Broker]:
@@ -36,11 +35,7 @@ class ValidChecks:
             return brokers
         if not reader.checks:
             return []
-        heads = [write.head]
-        latest = self._pending.cluster.view.head
-        if latest is not None and latest.is_confirmed and latest.probe_sent > write.head.probe_sent:
-            heads.append(latest)
-        brokers = self._sent.without_older_object(brokers, RULES[reader.api_key], reader.records, write.sent, heads)
+        brokers = self._sent.without_older_object(brokers, reader, write.sent, write.head)
         if reader.api_key == ApiKey.CREATE_TOPICS and len(reader.records) < len(write.names):
             return self._with_earlier_writes(write, brokers)
         return brokers
@@ -56,11 +51,11 @@ class ValidChecks:
             return []
         others = [
             other
-            for other in chain(held, self._pending.writes)
+            for other in chain(held, self._lifecycle.pending)
             if other is not write and not other.topics_existed and other.names.overlaps(write.names)
         ]
         # The names of the expired writes are not stored.
-        if self._pending.expired is not None:
-            others.append(self._pending.expired)
+        if self._lifecycle.expired is not None:
+            others.append(self._lifecycle.expired)
         others = [other for other in others if other.changes_partitions]
         return [broker for broker in brokers if all(other.is_proven_at(broker) for other in others)]

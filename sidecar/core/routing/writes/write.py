@@ -8,6 +8,7 @@ for a write are not stored here. They wait in the purgatory, with the `Write` as
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
+from enum import Enum
 from typing import Final, Self
 
 from tidegate.codec.api_keys import ApiKey
@@ -42,6 +43,12 @@ asked.
 """
 
 
+class State(Enum):
+    """The states of a `Write`. `lifecycle` explains them, and has the legal transitions."""
+
+    NEW, HELD, PENDING, EXPIRED, CONFIRMED, MERGED, DROPPED = range(7)
+
+
 class Write(DelayedOperation):
     """The state of one metadata write, or of several merged writes: what was changed, and which brokers have the
     change.
@@ -49,6 +56,7 @@ class Write(DelayedOperation):
     A `Write` is in the purgatory only from a call of `prove` until the brokers have the write, or the wait times out.
 
     Attributes:
+        state: only `Lifecycle` changes it. A copy of a write stays `State.NEW`.
         names: the topics, groups, transactional ids and users that the write concerns.
         deleted: the topics that the write has deleted.
         changes_partitions: the write creates or deletes topics, or adds partitions. That also affects the clients that
@@ -80,6 +88,7 @@ class Write(DelayedOperation):
         super().__init__(0.0, 0.0)
         self._requests = requests
         self._purgatory = requests.purgatory
+        self.state = State.NEW
         self.names = _bounded(names)
         self.deleted = Names()
         self.changes_partitions = True
@@ -282,17 +291,9 @@ class Write(DelayedOperation):
                 self.bound.resolve_confirmed_head(head)
                 self.head = None if self.bound.head_promised else head
                 if self.head is not None and self.topics_existed:
-                    self._lower_by_one_record()
-
-    def _lower_by_one_record(self) -> None:
-        """Lowers by one the metadata offset that brokers have to reach. Call this only for a CreateTopics whose topics
-        all existed already.
-
-        This is safe because a topic and its partitions are at least two records of one batch, and brokers publish whole
-        batches. Brokers of Kafka 3.9 get the log's last record half a second late. The lower offset avoids that wait
-        for a topic that has long existed.
-        """
-        self.bound.lower_by_one_record(effective=self.needs_effect)
+                    # A topic and its partitions are at least two records of one batch, and brokers publish whole
+                    # batches. So the log's last record, which brokers of Kafka 3.9 get half a second late, is needless.
+                    self.bound.lower_by_one_record(effective=self.needs_effect)
 
     def locate(self, offset: Offset) -> None:
         """Sets the write's offset in the metadata log. Pass an offset that a broker has reported, and that certainly

@@ -9,7 +9,7 @@ from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.sidecar.core.exchanges.names import Resource, any_of
 from tidegate.sidecar.core.messages.named import deleted_topics
 from tidegate.sidecar.core.routing.settings import Barrier
-from tidegate.sidecar.core.routing.writes import pending_writes
+from tidegate.sidecar.core.routing.writes import lifecycle, pending_writes
 
 
 def deleted(*names, barrier=Barrier.ON_USE):
@@ -57,7 +57,7 @@ def test_unnamed_deletion_holds_all():
 
 
 def test_merged_deletions_count(monkeypatch):
-    monkeypatch.setattr(pending_writes, "WRITES_MAX", 2)
+    monkeypatch.setattr(lifecycle, "WRITES_MAX", 2)
     assert held(deleted(*"abc")) == "abc"
 
 

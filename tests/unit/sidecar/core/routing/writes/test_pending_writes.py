@@ -24,7 +24,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.exchanges.names import Resource, any_of
 from tidegate.sidecar.core.routing.settings import Barrier
-from tidegate.sidecar.core.routing.writes import pending_writes
+from tidegate.sidecar.core.routing.writes import lifecycle
 from tidegate.sidecar.core.routing.writes.broker_checks import PAUSE_MS_MAX
 from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
 from tidegate.sidecar.core.routing.writes.write import Write
@@ -209,7 +209,7 @@ def test_brokers_are_probed_without_a_pause_in_the_writes_while_one_keeps_a_new_
 
 @pytest.fixture
 def two_at_most(monkeypatch):
-    monkeypatch.setattr(pending_writes, "WRITES_MAX", 2)
+    monkeypatch.setattr(lifecycle, "WRITES_MAX", 2)
 
 
 def configures_other(talk, client):
@@ -314,7 +314,7 @@ def test_a_topic_is_created_again_at_once_when_all_brokers_show_the_first_head_a
 def test_many_prefixes_spare_other_topics():
     talk = after()
     writer = talk.client(1)
-    for number in range(3 * pending_writes.WRITES_MAX):
+    for number in range(3 * lifecycle.WRITES_MAX):
         acl = {"resource_type": 2, "resource_name": f"team-{number}.", "resource_pattern_type": 4}
         talk.write(writer, ACLS, {"creations": [acl]}, {})
     assert [waits(talk, topics(name)) for name in ("orders", "team-0.a", "team-400.a")] == [False, True, True]
