@@ -93,6 +93,11 @@ class Application:
             if client is not None:
                 self._submit(client, plan, bursts)
 
+    def repeat(self, planned: PlannedRequest) -> None:
+        """A client repeats a write on a new connection, because it has got no response."""
+        if not self._world.healed:
+            self.open(Plan("repeater", "app-0", self.principal(), [[planned]]))
+
     def connect(self, plan: Plan, node_id: NodeId | None = None) -> Client | None:
         """Connects a client to a broker, or to the bootstrap port; None if the core refuses it."""
         if node_id is None and self._random.random() < 0.7:

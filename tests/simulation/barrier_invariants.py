@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from tests.simulation.requests import Note, note_of
 from tests.simulation.trace import Violation
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import UNLISTED
 from tidegate.sidecar.core.exchanges.actions import GaveUp
 from tidegate.sidecar.core.exchanges.events import Event
@@ -32,7 +33,8 @@ def live_brokers_have_the_write(driver: "Driver", note: Note) -> None:
         # Without a head, the offset of such a write is only assumed.
         return
     offset = note.response.offset
-    needs_effect = barrier in (Barrier.EFFECTIVE, Barrier.AUTO) and not (note.planned.recreates or note.planned.undoes)
+    # A deleted topic counts as applied once the broker no longer lists it.
+    needs_effect = barrier in (Barrier.EFFECTIVE, Barrier.AUTO) and note.planned.api_key is not ApiKey.DELETE_TOPICS
     for process in world.live_since(offset):
         if process.node_id in note.skipped:
             continue
@@ -58,6 +60,8 @@ def writes_skip_brokers_for_a_reason(driver: "Driver", gave_up: GaveUp) -> None:
             # No broker is left that could give a list in time.
             has_reason = True
         case "unproven" if all(map(driver.observer.is_at_still_head, gave_up.node_ids)):
+            has_reason = True
+        case "unproven" if driver.observer.refused_logins.issuperset(gave_up.node_ids):
             has_reason = True
         case "late":
             has_reason = late.issuperset(set(gave_up.node_ids) - {UNLISTED})

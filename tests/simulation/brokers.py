@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable
+from enum import Enum, auto
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -14,6 +15,15 @@ if TYPE_CHECKING:
 Span = tuple[float, float]
 
 
+class Listener(Enum):
+    """What the sidecar finds when it connects to a broker that is running."""
+
+    OPEN = auto()
+    UNREACHABLE = auto()
+    REFUSING = auto()
+    """The broker refuses the sidecar's own login, but accepts the logins of clients."""
+
+
 class Process:
     """One incarnation of a broker. Its image is computed on demand from the records that it has fetched.
 
@@ -22,6 +32,7 @@ class Process:
         started_at: the last offset that was committed before it started.
         names_from: with an image below this offset its Metadata responses list no broker.
         links: the connections that it has accepted.
+        held: the objects that it has applied. Only a `LoadingProcess` has any.
     """
 
     def __init__(self, node_id: int, clock: Clock, offset: int, started_at: int = -1) -> None:
@@ -30,6 +41,7 @@ class Process:
         self.started_at = started_at
         self.names_from = -1
         self.links: list[Link] = []
+        self.held: dict = {}
         self._clock = clock
         self._visible = offset
         self._effective = offset
@@ -106,7 +118,7 @@ class Node:
         self.address = 0
         self.slow_ms = 0.0
         self.fenced = fenced
-        self.process: Process | None = Process(node_id, clock, log.committed)
+        self.listener = Listener.OPEN
         self._clock = clock
         self._random = random
         self._log = log
@@ -114,6 +126,10 @@ class Node:
         self._apply = apply
         self._steady_ms = random.uniform(*lag) if random.random() < 0.5 else None
         self._paused_until_ms = 0.0
+        self.process: Process | None = self._new_process(log.committed, -1)
+
+    def _new_process(self, offset: int, started_at: int) -> Process:
+        return Process(self.node_id, self._clock, offset, started_at)
 
     def committed(self, offset: int) -> None:
         """A record was committed: it arrives after the lag."""
@@ -137,10 +153,10 @@ class Node:
     def start(self, offset: int, replay_ms: float) -> None:
         """Starts a new process with an image at ``offset``, which then replays the rest of the log."""
         if self.process is None:
-            self.process = Process(self.node_id, self._clock, offset, self._log.committed)
+            self.process = self._new_process(offset, self._log.committed)
             if self.fenced:
                 self.process.names_from = self._log.committed
-            if offset < self._log.committed:
+            if self.process.visible < self._log.committed:
                 apply_ms = self._random.uniform(*self._apply)
                 self.process.feed(self._log.committed, self._clock.now_ms + replay_ms, apply_ms)
 
@@ -148,6 +164,7 @@ class Node:
         """Ends all faults: from now on the lag is small."""
         self._lag, self._apply, self._steady_ms, self._paused_until_ms = (0, 2), (0, 1), None, 0.0
         self.slow_ms = 0.0
+        self.listener = Listener.OPEN
         if self.process is None:
             self.start(self._log.committed, 0.0)
         else:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from tests.simulation import order_invariants
+from tests.simulation.brokers import Listener
 from tests.simulation.links import Link
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
@@ -53,6 +54,10 @@ class Channels:
 
         def on_open(link: Link) -> None:
             del self._opening[key]
+            if identity == OWN and driver.world.nodes[node_id].listener is Listener.REFUSING:
+                link.close()
+                driver.handle(ChannelClosed(node_id, None, identity))
+                return
             if identity != OWN and driver.world.login_random.random() < driver.world.scenario.login_refused:
                 driver.world.counts["login refused"] += 1
                 link.close()

@@ -1,4 +1,7 @@
-"""Writes with real bodies, and what simulated brokers answer when the core asks for their objects."""
+"""Writes with real bodies, and what simulated brokers without state answer when the core asks for their objects.
+
+These brokers pass a check exactly when they have applied the write. For brokers that hold state, see `answers`.
+"""
 
 from functools import cache
 from math import inf
@@ -56,6 +59,9 @@ class Checks:
 
     def ask(self, question):
         self._driver.clock.after(ASK_MS, self._respond, question)
+
+    def connection_lost(self, link):
+        """Fails the checks in flight on a connection. These checks need none."""
 
     def _respond(self, question):
         driver = self._driver

@@ -1,10 +1,11 @@
 """Simulated clients: they pipeline requests, expect responses in order, and disconnect or reconnect."""
 
 from collections import deque
+from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.simulation import barrier_invariants, freshness_invariants, order_invariants, use_invariants
+from tests.simulation import barrier_invariants, freshness_invariants, order_invariants, state_invariants, use_invariants
 from tests.simulation.brokers import Process
 from tests.simulation.links import Link, Work
 from tests.simulation.requests import (
@@ -71,7 +72,7 @@ class Client:
         self.floor: dict[tuple[int, str], Seen] = {}
         self.flexible = driver.world.scenario.carries_state and driver.world.state_random.random() < 0.8
         self.closed = self.has_produced = self.has_produced_before_writes = False
-        self._held_use: tuple[PlannedRequest, int, int] | None = None
+        self._held_use: tuple[PlannedRequest, use_invariants.Acknowledged] | None = None
         self._count = 0
         self._connected_at = driver.world.log.committed
         self._unsent: list[tuple[Exchange, Work]] = []
@@ -120,7 +121,7 @@ class Client:
     def _take(self, planned: PlannedRequest) -> None:
         driver, connection = self.driver, self.connection
         planned = driver.world.varied(driver.world.with_token(planned) if self.flexible else planned)
-        use = planned, driver.acknowledged.visible, driver.acknowledged.effective
+        use = planned, copy(driver.acknowledged)
         uses = driver.core.gate.uses
         is_watched = planned.api_key in USES and uses.watches(connection, planned.api_key)
         # These requests name everything; `tests.simulation.jobs` has those with names.
@@ -140,10 +141,10 @@ class Client:
             self._pass_on(*use)
             self.read_on()
 
-    def _pass_on(self, planned: PlannedRequest, visible: int, effective: int) -> None:
+    def _pass_on(self, planned: PlannedRequest, acknowledged: use_invariants.Acknowledged) -> None:
         driver, connection = self.driver, self.connection
         if planned.api_key in USES and not self.has_produced:
-            use_invariants.a_first_use_finds_all_writes_in_effect(driver, connection, visible, effective)
+            use_invariants.a_first_use_finds_all_writes_in_effect(driver, connection, acknowledged)
             self.has_produced = planned.api_key is ApiKey.PRODUCE
             self.has_produced_before_writes = self.has_produced and not use_invariants.may_be_pending(driver)
         self._count += 1
@@ -188,6 +189,10 @@ class Client:
             self._upstream.close()
             self._ended(self._upstream)
 
+    def break_upstream(self) -> None:
+        """Resets the upstream connection, so that the responses in flight are lost."""
+        self._upstream.end(reset=True)
+
     def _opened(self, link: Link) -> None:
         self.is_open = True
         unsent, self._unsent = self._unsent, []
@@ -224,7 +229,10 @@ class Client:
         if note.writes and note.response is not None:
             self.see(exchange, seen_in(exchange, note.response))
         if note.writes and note.is_acknowledged and note.generation == self.driver.world.generation:
-            barrier_invariants.live_brokers_have_the_write(self.driver, note)
+            if note.result is None:
+                barrier_invariants.live_brokers_have_the_write(self.driver, note)
+            else:
+                state_invariants.listed_brokers_hold_the_write(self.driver, note)
             use_invariants.no_broker_has_the_former_topic(self.driver, note)
             self.driver.acknowledged.add(note)
         if exchange.kind is Kind.READ and note.token is None:

@@ -29,10 +29,7 @@ class Faults:
         self._nodes, self._members = world.nodes, world.members
         self._format_random = Random(f"formats {world.scenario.seed}")
 
-    def inject(self) -> None:
-        """Injects one of the scenario's faults, unless all faults have ended."""
-        if self._world.healed:
-            return
+    def _choices(self) -> dict[Kind, list[Callable[[], None]]]:
         faults: dict[Kind, list[Callable[[], None]]] = {
             Kind.RESTARTS: [self._kill, self._kill, self._pause, self._restart_sidecar, self._go_away],
             Kind.ELECTIONS: [self._cut, self._cut, self._resign, self._resign, self._kill, self._go_away],
@@ -51,7 +48,13 @@ class Faults:
         }
         if self._world.scenario.delays_fetches:
             faults[Kind.ELECTIONS] += [self._delay_fetches] * 3
-        fault = self._random.choice(faults[self._world.scenario.kind])
+        return faults
+
+    def inject(self) -> None:
+        """Injects one of the scenario's faults, unless all faults have ended."""
+        if self._world.healed:
+            return
+        fault = self._random.choice(self._choices()[self._world.scenario.kind])
         if self._world.refused and self._format_random.random() < FORMATS_WITHOUT_HEAD:
             fault = self._format
         if self._world.scenario.only_fault:

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
+from tests.simulation.brokers import Listener
 from tests.simulation.links import Link
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import QuorumDescription, evaluate
@@ -32,7 +33,10 @@ class Heads:
         link = self._links.get(via)
         if link is None:
 
-            def on_open(_link: Link) -> None:
+            def on_open(link: Link) -> None:
+                if self._driver.world.nodes[via].listener is Listener.REFUSING:
+                    link.end(reset=True)
+                    return
                 for waiting in pending:
                     self._send(via, waiting)
 

@@ -6,7 +6,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from tests.simulation.brokers import Node, Process, Span
+from tests.simulation.brokers import Listener, Node, Process, Span
 from tests.simulation.clock import Clock
 
 Then = Callable[[Any], None]
@@ -114,7 +114,7 @@ class Link:
         if self._broken:
             return
         process = self._node.process if self._node.address == self._address else None
-        if process is None:
+        if process is None or self._node.listener is Listener.UNREACHABLE:
             self.end(reset=True)
             return
         self.process = process

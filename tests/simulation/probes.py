@@ -4,10 +4,11 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from tests.simulation import invariants
+from tests.simulation.brokers import Listener
 from tests.simulation.links import Link
 from tests.simulation.requests import BrokerResponse
 from tidegate.sidecar.core.cluster.actions import ListBrokers
-from tidegate.sidecar.core.cluster.events import BrokersListed, PositionReceived, ProbeClosed, ProbeOpened
+from tidegate.sidecar.core.cluster.events import BrokersListed, LoginRefused, PositionReceived, ProbeClosed, ProbeOpened
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 
 if TYPE_CHECKING:
@@ -33,6 +34,11 @@ class Probes:
         """The open connections."""
         return self._links.values()
 
+    def open_link(self, node_id: int) -> Link | None:
+        """Returns the connection to a broker if it is open."""
+        link = self._links.get(node_id)
+        return link if link is not None and link.opened else None
+
     def connect(self, node_id: int, port: int) -> None:
         """Connects to a broker, and again whenever the connection ends, while it is watched at this port."""
         driver = self._driver
@@ -40,6 +46,10 @@ class Probes:
             return
 
         def on_open(_link: Link) -> None:
+            if driver.world.nodes[node_id].listener is Listener.REFUSING:
+                self.reset(node_id)
+                driver.handle(LoginRefused(NodeId(node_id), "wrong password"))
+                return
             self.in_flight.pop(node_id, None)
             self.sent_ms.pop(node_id, None)
             driver.handle(ProbeOpened(NodeId(node_id)))
@@ -115,5 +125,7 @@ class Probes:
             del self._links[node_id]
             self.in_flight.pop(node_id, None)
             driver.clock.after(driver.world.random.uniform(5, 40), self.connect, node_id, driver.watched[node_id])
-            if report and link.opened:
+            driver.checks.connection_lost(link)
+            # The lower seeds report no failed attempt to connect, because tests rely on their histories.
+            if report and (link.opened or driver.world.scenario.has_state):
                 driver.handle(ProbeClosed(NodeId(node_id), "closed"))

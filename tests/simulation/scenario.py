@@ -1,6 +1,6 @@
 """The scenario of a seed: sizes, delays, limits and faults, all derived from the seed."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from random import Random
 from typing import Any
@@ -27,6 +27,9 @@ KINDS = tuple(Kind)
 NEW_SEEDS = 3_000_000_000
 """Seeds from here on also delay fetches, and half of them take the fast path. Lower seeds do neither, because tests
 rely on their histories."""
+
+STATE_SEEDS = 4_000_000_000
+"""From this seed on, brokers hold topics, ACLs and credentials, and a write is judged by what they hold."""
 
 OUTAGE = {
     "level": Level.SESSION,
@@ -93,6 +96,10 @@ class Scenario:
         discovery_ms: how long the sidecar's discovery misses a broker that joins or is unfenced; 0: hardly at all.
         delays_fetches: the faults of elections include fetches that reach the leader after it was deposed.
         fast_path: reads and their responses are offered to `FastPath` first, and clients repeat reads.
+        has_state: brokers hold topics, ACLs and credentials, and apply images of several writes in steps.
+        names: how many names of each kind the writers then use.
+        strangers: how many writes then bypass the sidecar, as a share of the requests.
+        lost_responses: how often the response to a write is then lost, so that the client repeats the write.
         only_fault: the name of the one fault that is injected; empty: all those of the kind.
         outage_ms: for how long the controllers go away, at some moment in the first half of the run.
         outage_follows_write: they go away just after a write instead, which brokers may never get. Clients also delete
@@ -147,6 +154,10 @@ class Scenario:
     discovery_ms: float
     delays_fetches: bool
     fast_path: bool
+    has_state: bool = False
+    names: int = 0
+    strangers: float = 0.0
+    lost_responses: float = 0.0
     only_fault: str = ""
     outage_ms: float = 0.0
     outage_follows_write: bool = False
@@ -172,7 +183,7 @@ def scenario_of(seed: int) -> Scenario:
     slow = kind is Kind.ELECTIONS
     degraded = kind is Kind.DEGRADED
     tight = kind is Kind.PRESSURE
-    return Scenario(
+    scenario = Scenario(
         seed=seed,
         kind=kind,
         brokers=random.choice((1, 2, 3, 3, 3)),
@@ -213,6 +224,24 @@ def scenario_of(seed: int) -> Scenario:
         discovery_ms=Random(f"discovery {seed}").choice((0, 250)),
         delays_fetches=seed >= NEW_SEEDS,
         fast_path=seed >= NEW_SEEDS and Random(f"takes fast path {seed}").random() < 0.5,
+    )
+    return _with_state(scenario, Random(f"state {seed}")) if seed >= STATE_SEEDS else scenario
+
+
+def _with_state(scenario: Scenario, random: Random) -> Scenario:
+    """Returns the scenario with brokers that hold state. Most of its writes succeed, and wait until they are applied."""
+    return replace(
+        scenario,
+        has_state=True,
+        names=random.choice((1, 2, 2, 6)),
+        strangers=random.choice((0.0, 0.2, 0.5)),
+        lost_responses=random.choice((0.0, 0.2)),
+        write_errors=random.choice((0.0, 0.0, 0.0, 0.2)),
+        write_barrier=random.choice((Barrier.AUTO, Barrier.EFFECTIVE, Barrier.ON_USE, scenario.write_barrier)),
+        wait_timeout_ms=random.choice((3000, scenario.wait_timeout_ms)),
+        brokers=random.choice((3, scenario.brokers)),
+        burst=random.choice((0.0, scenario.burst)),
+        duration_ms=max(scenario.duration_ms, random.uniform(300, 1500)),
     )
 
 

@@ -4,6 +4,7 @@ As in `tests.simulation.invariants`, each function is one, and its name is that 
 """
 
 from tests.simulation.requests import RECREATED, note_of
+from tests.simulation.state_invariants import promised_lack
 from tests.simulation.trace import Violation
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.settings import Barrier
@@ -16,11 +17,13 @@ class Acknowledged:
     Attributes:
         effective: of those that have to be in effect before a use: all but deletions.
         altered_configs: of the writes of brokers' configs, by session and `PlannedRequest.altered_broker`.
+        changes: the notes of the writes that have a `Change`. Their effects are judged by what brokers hold.
     """
 
     def __init__(self):
         self.visible = self.effective = self.deleted = -1
         self.altered_configs = {}
+        self.changes = ()
 
     def add(self, note):
         self.visible = max(self.visible, note.response.offset)
@@ -28,7 +31,9 @@ class Acknowledged:
             key = note.client.connection.session_name, note.planned.altered_broker
             # Each `Note` keeps the dict from the time of its arrival.
             self.altered_configs = self.altered_configs | {key: note.response.offset}
-        if note.planned.api_key is ApiKey.DELETE_TOPICS:
+        if note.result is not None:
+            self.changes += (note,)
+        elif note.planned.api_key is ApiKey.DELETE_TOPICS:
             self.deleted = max(self.deleted, note.response.offset)
         else:
             self.effective = max(self.effective, note.response.offset)
@@ -49,9 +54,13 @@ def _promised(driver, offset):
     return {process.node_id: process for process in live if process.node_id not in driver.observer.reported}
 
 
-def a_first_use_finds_all_writes_in_effect(driver, connection, visible, effective):
+def a_first_use_finds_all_writes_in_effect(driver, connection, acknowledged):
     """When a new client's request is forwarded, its broker acts upon what any client was told before it arrived."""
-    for offset, needs_effect in ((visible, False), (effective, True)):
+    for note in acknowledged.changes:
+        process = _promised(driver, note.response.offset).get(connection.node_id)
+        if process is not None and (lack := promised_lack(driver, note, process)):
+            raise Violation("a_first_use_finds_all_writes_in_effect", f"{note}: broker {process.node_id} {lack}")
+    for offset, needs_effect in ((acknowledged.visible, False), (acknowledged.effective, True)):
         if (process := _promised(driver, offset).get(connection.node_id)) is not None:
             driver.world.counts["uses checked"] += offset >= 0 and not needs_effect
             has = process.effective if needs_effect else process.visible
@@ -78,11 +87,16 @@ def reads_show_the_writes_of_all_sessions(driver, exchange, response):
 
 def no_broker_has_the_former_topic(driver, note):
     """When a client is told that a topic was created again, no broker accepts records for the deleted one."""
-    if note.planned.api_key is ApiKey.CREATE_TOPICS and note.object_name == RECREATED:
-        for node_id, process in _promised(driver, note.deleted).items():
-            driver.world.counts["recreations checked"] += note.deleted >= 0
-            if process.visible < note.deleted:
-                raise Violation("no_broker_has_the_former_topic", f"{note}: broker {node_id} lacks {note.deleted}")
+    if note.planned.api_key is not ApiKey.CREATE_TOPICS:
+        return
+    deleted = note.deleted if note.object_name == RECREATED else -1
+    for earlier in note.earlier_writes:
+        if earlier.planned.api_key is ApiKey.DELETE_TOPICS:
+            deleted = max([deleted, *(earlier.result.offsets.get(key, -1) for key in note.result.changed)])
+    for node_id, process in _promised(driver, deleted).items():
+        driver.world.counts["recreations checked"] += deleted >= 0
+        if process.visible < deleted:
+            raise Violation("no_broker_has_the_former_topic", f"{note}: broker {node_id} lacks {deleted}")
 
 
 def a_repeated_read_shows_its_topics(driver, exchange, response):

@@ -11,15 +11,19 @@ from tests.simulation import invariants
 from tests.simulation.application import Application, Plan
 from tests.simulation.brokers import Node, Process
 from tests.simulation.clock import Clock
+from tests.simulation.controller import Controller
 from tests.simulation.driver import Driver
 from tests.simulation.faults import Faults
 from tests.simulation.links import Network, Then, Work
+from tests.simulation.listing_faults import ListingFaults
+from tests.simulation.loader import LoadingNode
 from tests.simulation.metadata_log import CommitHistory, MetadataLog
 from tests.simulation.registrations import Registrations
 from tests.simulation.requests import WRITES, BrokerResponse, Note, PlannedRequest, Seen, note_of
 from tests.simulation.scenario import scenario_of
 from tests.simulation.trace import Trace
 from tests.simulation.write_errors import Writes
+from tests.simulation.writers import Writers
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
@@ -64,7 +68,12 @@ class World:
         self.clock = Clock()
         self.trace = Trace()
         self.counts: Counter[str] = Counter()
-        self.log = self.log_class(self.clock, self.random)
+        if scenario.has_state:
+            self.writes = Writers(self)
+            self.log = Controller(self.clock, self.random, self.writes.first_image())
+        else:
+            self.writes = Writes(self)
+            self.log = self.log_class(self.clock, self.random)
         self.network = Network(
             self.clock,
             self.random,
@@ -78,7 +87,6 @@ class World:
         for node_id in range(1, scenario.brokers + 1):
             self.join(node_id)
         self.disturbed_ms = 0.0
-        self._writes = Writes(self)
         self.commits: list[tuple[float, int]] = [(self.clock.now_ms, self.log.committed)]
         self.generation = 0
         self._sessions: dict[str, object] = {}
@@ -90,7 +98,7 @@ class World:
         self.cluster_id = "cluster-0"
         self.registrations = Registrations(self.cluster_id, self._listed())
         self.driver = Driver(self, self._sidecar())
-        self._faults = Faults(self)
+        self._faults = ListingFaults(self) if scenario.has_state else Faults(self)
         self.log.on_commit.append(self._committed)
         self._seen: dict[str, Seen] = {}
         self.application = Application(self)
@@ -145,6 +153,8 @@ class World:
         if self._noop_ms is not None:
             clock.after(random.uniform(0, self._noop_ms), self._noop)
         self.application.start()
+        if scenario.has_state:
+            self.writes.start()
         if scenario.slow_ms and 2 in self.nodes:
             share = random.choice((0.0, random.random()))
             clock.after(share * scenario.duration_ms / 2, setattr, self.nodes[2], "slow_ms", scenario.slow_ms)
@@ -251,12 +261,17 @@ class World:
 
     # Which brokers there are
 
-    def register_brokers(self) -> None:
-        """The members, their addresses or their fencing have changed. Images show that from the next record on."""
-        self.registrations.change(self.log.committed + 1, self._listed())
+    def register_brokers(self, offset: int | None = None) -> None:
+        """The members, their addresses or their fencing have changed, at this offset or with the next record."""
+        self.registrations.change(self.log.committed + 1 if offset is None else offset, self._listed())
+
+    @property
+    def unfenced(self) -> list[int]:
+        """The ids of the brokers that the cluster lists."""
+        return sorted(set(self.members) - self.fenced or self.members)
 
     def _listed(self) -> tuple[Address, ...]:
-        return tuple(map(self.address, sorted(set(self.members) - self.fenced or self.members)))
+        return tuple(map(self.address, self.unfenced))
 
     def live_since(self, offset: int) -> list[Process]:
         """Returns the processes that have been running and listed ever since the record at this offset."""
@@ -286,6 +301,7 @@ class World:
             registrations=self.registrations,
             visible=process.visible,
             effective=process.effective,
+            held=process.held,
             offset=offset,
             creates=creates,
             state=state,
@@ -317,7 +333,7 @@ class World:
             if rejection is not None:
                 then(self._broker_response(process, rejection=rejection))
             elif planned.api_key in WRITES:
-                self._writes.execute(note_of(exchange), written)
+                self.writes.execute(note_of(exchange), written)
             elif planned.api_key is ApiKey.DESCRIBE_QUORUM:
                 self.log.describe_quorum(
                     process.node_id, lambda response: written(ErrorCode.NONE, response.high_watermark - 1)
@@ -398,7 +414,7 @@ class World:
     def join(self, node_id: int) -> None:
         """Adds a new broker to the cluster."""
         scenario = self.scenario
-        self.nodes[node_id] = Node(
+        self.nodes[node_id] = (LoadingNode if scenario.has_state else Node)(
             node_id,
             self.clock,
             self.random,
@@ -458,6 +474,8 @@ class World:
 
         With `on_use` there are more of these, which are uses, and a topic is deleted and created again.
         """
+        if self.scenario.has_state and (planned := self.writes.varied(planned)).change is not None:
+            return planned
         if planned.api_key is ApiKey.API_VERSIONS and self.answer_random.random() < 0.5:
             return PlannedRequest(api_key=ApiKey.FIND_COORDINATOR)
         if self.healed or self.scenario.write_barrier is not Barrier.ON_USE:
