@@ -20,10 +20,15 @@ _DEBUGGING_REPLICA_ID = -2
 
 
 class Answers(Checks):
-    """Sends checks on the probe connection. A login, and a check as a client's principal, take a new connection."""
+    """Sends checks on the probe connection. A login, and a check as a client's principal, take a new connection.
+
+    Attributes:
+        without_offset_ms: when each broker last answered a check although it refused the sidecar's own login.
+    """
 
     def __init__(self, driver):
         super().__init__(driver)
+        self.without_offset_ms = {}
         self._in_flight = {}
 
     def written(self, request, name, response):
@@ -61,6 +66,8 @@ class Answers(Checks):
             then(_ANSWERS[name](check, process))
 
         def on_response(answer):
+            if question.node_id in self._driver.observer.refusing_login:
+                self.without_offset_ms[question.node_id] = self._driver.clock.now_ms
             if link not in self._driver.probes.links:
                 link.close()
             self._answered(question.number, answer)

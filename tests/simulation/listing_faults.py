@@ -13,7 +13,7 @@ class ListingFaults(Faults):
     def _choices(self):
         faults = super()._choices()
         faults[Kind.MEMBERSHIP] += [self._unfence_late, self._unfence_stranger] * 6
-        faults[Kind.NETWORK] += [self._fail_listener] * 5
+        faults[Kind.NETWORK] += [self._fail_listener] * 10
         return faults
 
     def _unfence_late(self):
@@ -34,9 +34,9 @@ class ListingFaults(Faults):
     def _return(self, node):
         if not self._world.healed:
             self._set_listener(node, Listener.OPEN)
-            node.pause(self._random.uniform(100, 1000))
+            node.pause(self._random.uniform(300, 1500))
             unfence = partial(self._record_fencing, node, is_fenced=False)
-            self._world.writes.on_write.append(partial(self._clock.after, self._random.uniform(0, 80), unfence))
+            self._world.writes.on_write.append(partial(self._clock.after, self._random.uniform(0, 40), unfence))
 
     def _record_fencing(self, node, *, is_fenced):
         world = self._world
@@ -46,18 +46,19 @@ class ListingFaults(Faults):
             world.register_brokers(offset)
             world.counts["fenced by a record" if is_fenced else "unfenced by a record"] += 1
             self._disturb(0)
-            self._clock.after(self._random.uniform(0, 30) if is_fenced else world.scenario.discovery_ms, world.describe)
+            self._clock.after(self._random.uniform(0, 30 if is_fenced else 1000), world.describe)
 
         if not world.healed:
             self._log.append(committed)
 
     def _fail_listener(self):
         """Lets a late broker refuse the sidecar's login, or be unreachable, in any order. The broker stays unfenced."""
-        node, random = self._any(), self._random
-        if len(self._members) < 2 or node.node_id != self._members[-1]:
+        node, random = self._nodes[self._members[-1]], self._random
+        if len(self._members) < 2:
             return
         at_ms = 0.0
-        for listener in (*random.sample((Listener.REFUSING, Listener.UNREACHABLE), random.randint(1, 2)), Listener.OPEN):
+        failures = random.sample((Listener.REFUSING, Listener.UNREACHABLE), random.choice((1, 2, 2)))
+        for listener in (*failures, Listener.OPEN):
             self._clock.after(at_ms, self._set_listener, node, listener)
             at_ms += random.uniform(50, 400)
         node.pause(at_ms)

@@ -8,6 +8,9 @@ from collections import deque
 from tests.simulation.brokers import Node, Process
 from tests.simulation.images import ACL, TOPIC, USER, parts_of
 
+FETCH_INTERVALS_MS = (1, 20, 60)
+"""Each process fetches at one of these intervals. The longer it is, the more writes share an image."""
+
 
 class LoadingProcess(Process):
     """A process whose logs, ACLs and credentials follow its image one after the other.
@@ -22,6 +25,7 @@ class LoadingProcess(Process):
         self.images = images
         self.held = parts_of(self.image, node_id)
         self._random = random
+        self._fetch_interval_ms = random.choice(FETCH_INTERVALS_MS)
         self._arriving = deque()
         self._steps = deque()
         self._pause_ms = 0.0
@@ -33,7 +37,7 @@ class LoadingProcess(Process):
 
     def feed(self, offset, arrives_ms, apply_ms):
         """Fetches a batch. ``apply_ms`` is the longest pause before a step of the image that ends with this batch."""
-        self._fetched_ms = max(self._fetched_ms, arrives_ms)
+        self._fetched_ms = max(self._fetched_ms, arrives_ms + -arrives_ms % self._fetch_interval_ms)
         self._arriving.append((self._fetched_ms, offset, apply_ms))
         self._clock.at(self._fetched_ms, self._publish)
 
@@ -45,6 +49,7 @@ class LoadingProcess(Process):
         self._arriving.clear()
         self._steps.clear()
         self._turn += 1
+        self._fetch_interval_ms = FETCH_INTERVALS_MS[0]
         self.held = parts_of(self.image, self.node_id)
         super().catch_up(offset, in_ms)
 

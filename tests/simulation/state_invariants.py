@@ -31,7 +31,8 @@ def listed_brokers_hold_the_write(driver, note):
         world.counts["writes confirmed within an image"] += process.effective < offset <= process.visible
         if lack := promised_lack(driver, note, process):
             was_listed = node_id in world.registrations.listed_since(offset)
-            facts = f"listener {world.nodes[node_id].listener.name}{'' if was_listed else ', unfenced since'}"
+            facts = "listed" if was_listed else "unfenced since"
+            facts += ", has refused the login" * (node_id in driver.observer.refusing_login)
             codes = [code.name for code in note.result.codes.values()]
             raise Violation("listed_brokers_hold_the_write", f"{note} {codes}: broker {node_id} ({facts}) {lack}")
 
@@ -67,7 +68,7 @@ def promised_lack(driver, note, process, visible=None, held=None):
     needs_effect = driver.world.scenario.write_barrier is not Barrier.VISIBLE
     needs_effect = needs_effect and note.planned.api_key is not ApiKey.DELETE_TOPICS
     for key, offset in note.result.offsets.items():
-        if _has_only_checks(driver, process) and not _is_only_change(process.images, note, key):
+        if _has_only_checks(driver, note, process) and not _is_only_change(process.images, note, key):
             continue
         if visible < offset:
             return f"is at offset {visible}, and {' '.join(key)} was written at {offset}"
@@ -91,9 +92,10 @@ def _lack(process, key, offset, visible, parts):
     return ""
 
 
-def _has_only_checks(driver, process):
+def _has_only_checks(driver, note, process):
     """Returns whether the sidecar may lack the log head, or the broker's offset. An older object then passes too."""
-    return not driver.world.scenario.fresh or process.node_id in driver.observer.refused_logins
+    was_asked = driver.checks.without_offset_ms.get(process.node_id, 0.0) >= note.answered_ms
+    return was_asked or not driver.world.scenario.fresh
 
 
 def _is_only_change(images, note, key):

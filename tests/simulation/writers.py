@@ -29,7 +29,7 @@ class Writers(Writes):
     def __init__(self, world):
         super().__init__(world)
         self._random = random = Random(f"writers {world.scenario.seed}")
-        self._kinds = random.choice(((TOPIC,), (ACL,), (USER,), (TOPIC, TOPIC, ACL, USER)))
+        self._kinds = random.choice(((TOPIC,), (TOPIC,), (ACL,), (USER,), (TOPIC, TOPIC, ACL, USER)))
         self._names = "abcdef"[: world.scenario.names]
         self._salts = 0
         self.on_write = []
@@ -77,9 +77,9 @@ class Writers(Writes):
         kind = random.choice(self._kinds)
         names = random.sample(self._names, min(random.choice((1, 1, 1, 2, 3)), len(self._names)))
         old = log.images.at(log.committed).get((kind, names[0]))
-        if random.random() < (0.1 if old is None else 0.5):
+        if random.random() < (0.1 if old is None else 0.4):
             return self._deletion(kind, names)
-        if kind == TOPIC and old is not None and random.random() < 0.5:
+        if kind == TOPIC and old is not None and random.random() < 0.3:
             count = len(old.replicas) + random.choice((0, 1, 1, 2))
             return Change(api_key=ApiKey.CREATE_PARTITIONS, names=tuple(names), partitions=count)
         return self._creation(kind, names)
@@ -116,7 +116,8 @@ class Writers(Writes):
         kind, name = self._random.choice(change.keys)
         creation = replace(self._creation(kind, [name]), partitions=1, configs=0)
         deletion = self._deletion(kind, [name])
-        for each in self._random.choice(([deletion], [creation], [creation, deletion], [deletion, creation])):
+        sequences = [deletion], [deletion], [creation], [creation, deletion], [deletion, creation]
+        for each in self._random.choice(sequences):
             self._world.counts["writes of a stranger"] += 1
             self._write(each)
 
