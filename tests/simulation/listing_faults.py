@@ -34,9 +34,16 @@ class ListingFaults(Faults):
     def _return(self, node):
         if not self._world.healed:
             self._set_listener(node, Listener.OPEN)
-            node.pause(self._random.uniform(300, 1500))
-            unfence = partial(self._record_fencing, node, is_fenced=False)
-            self._world.writes.on_write.append(partial(self._clock.after, self._random.uniform(0, 40), unfence))
+            self._world.writes.before_write.append(partial(self._unfence_during_write, node))
+
+    def _unfence_during_write(self, node):
+        """Lets a listed broker be late too, so that the write is probably still held when ``node`` is unfenced."""
+        random = self._random
+        late_ms = random.uniform(50, 400)
+        self._nodes[random.choice(self._world.unfenced)].pause(late_ms)
+        node.pause(random.uniform(300, 1500))
+        self._disturb(0)
+        self._clock.after(random.uniform(0, late_ms), partial(self._record_fencing, node, is_fenced=False))
 
     def _record_fencing(self, node, *, is_fenced):
         world = self._world

@@ -23,7 +23,7 @@ class Writers(Writes):
     """Draws the writes, and takes them to the `Controller`.
 
     Attributes:
-        on_write: called once, when the next write of a client is committed.
+        before_write: called once, just before the controller gets the next successful write of a client.
     """
 
     def __init__(self, world):
@@ -32,7 +32,7 @@ class Writers(Writes):
         self._kinds = random.choice(((TOPIC,), (TOPIC,), (ACL,), (USER,), (TOPIC, TOPIC, ACL, USER)))
         self._names = "abcdef"[: world.scenario.names]
         self._salts = 0
-        self.on_write = []
+        self.before_write = []
 
     def first_image(self):
         """Draws the objects that exist from the beginning."""
@@ -68,6 +68,8 @@ class Writers(Writes):
         elif random.random() < world.scenario.lost_responses:
             self._write(change, lambda _: self._lose_response(note))
         else:
+            while self.before_write:
+                self.before_write.pop()()
             if random.random() < world.scenario.strangers:
                 self._overtake(change)
             self._write(change, partial(self._acknowledge, note, respond))
@@ -131,9 +133,6 @@ class Writers(Writes):
             # No image ends inside a topic's batch, so a session that requires the last record but one gets the topic.
             offset -= 1
         respond(min(codes), offset)
-        listeners, self.on_write = self.on_write, []
-        for listener in listeners:
-            listener()
 
     def _lose_response(self, note):
         """Breaks the writer's connection. The writer repeats its request on a new connection."""
