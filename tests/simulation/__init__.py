@@ -4,6 +4,7 @@ Read `world` first, which runs the `scenario` of one seed. The `application` has
 `driver` reports each request to the core, and executes the actions on `links` to the `brokers`.
 
     the cluster              metadata_log, suspending_log, registrations, checks, write_errors, faults
+    brokers with state       images, changes, controller, loader, answers, writers, listing_faults
     the driver's parts       channels, probes, heads, identities, fast_reads
     judging a run            observer, invariants, *_invariants
     testing the invariants   bugs, *_bugs

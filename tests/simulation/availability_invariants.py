@@ -41,6 +41,8 @@ def reads_give_up_for_a_reason(driver, note):
     has_timed_out = driver.clock.now_ms >= note.arrived_ms + world.scenario.wait_timeout_ms - ROUNDING_MS
     is_unknowable = not world.scenario.fresh or world.generation > 0
     is_limited = client.has_produced or world.may_reach_held_limit or world.reloads
+    # A broker that refuses the sidecar's login reports no offset.
+    is_unknowable |= note.decision == "unproven" and client.connection.node_id in driver.observer.refusing_login
     # No later record comes to prove an effect. A read at level `linearizable` still waits for a proof.
     if world.scenario.level is not Level.LINEARIZABLE and note.decision == "unproven":
         is_unknowable |= any(map(driver.observer.is_at_still_head, world.nodes))

@@ -75,8 +75,7 @@ class Checks:
     def _answer(self, check, process):
         name = check.request.get("resource_name_filter") or check.request["topics"][0]["name"]
         offset = self.offsets.get(name, inf)
-        # The answer for a topic that several writes have changed would need its id.
-        if name == "recreated" or (offset + process.node_id) % 5 == 0:
+        if (offset + process.node_id) % 5 == 0:
             self._driver.world.counts["checks unsupported"] += 1
             self.untold.add(name)
             return NoAnswer.UNSUPPORTED

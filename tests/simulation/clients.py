@@ -5,7 +5,13 @@ from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.simulation import barrier_invariants, freshness_invariants, order_invariants, state_invariants, use_invariants
+from tests.simulation import (
+    barrier_invariants,
+    freshness_invariants,
+    order_invariants,
+    state_invariants,
+    use_invariants,
+)
 from tests.simulation.brokers import Process
 from tests.simulation.links import Link, Work
 from tests.simulation.requests import (

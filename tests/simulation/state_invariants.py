@@ -49,7 +49,9 @@ def note_known_offsets(driver):
         if note.result is None or note.generation != world.generation:
             continue
         note.known_offsets = {
-            node_id: min(offset, highest) for node_id, offset in note.known_offsets.items() if node_id in observer.watched
+            node_id: min(offset, highest)
+            for node_id, offset in note.known_offsets.items()
+            if node_id in observer.watched
         }
         for node_id in observer.positions:
             process = world.nodes[node_id].process

@@ -6,7 +6,15 @@ from typing import Final
 
 import pytest
 
-from tests.simulation import account_bugs, availability_bugs, barrier_bugs, data_bugs, fast_path_bugs, use_bugs  # noqa: F401 - register
+from tests.simulation import (  # noqa: F401 - register
+    account_bugs,
+    availability_bugs,
+    barrier_bugs,
+    data_bugs,
+    fast_path_bugs,
+    state_bugs,
+    use_bugs,
+)
 from tests.simulation.bugs import BUGS, Bug
 from tests.simulation.scenario import KINDS
 from tests.simulation.trace import Violation

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from tests.simulation.scenario import FAST_READS, KINDS, NEW_SEEDS, OUTAGE, OUTAGE_AFTER_WRITE, STUCK
+from tests.simulation.scenario import FAST_READS, KINDS, NEW_SEEDS, OUTAGE, OUTAGE_AFTER_WRITE, STATE_SEEDS, STUCK
 from tests.simulation.world import World
 from tidegate.sidecar.core.routing.reads.saturation import Saturation
 from tidegate.sidecar.core.sessions.levels import Level
@@ -102,6 +102,41 @@ def test_no_seed_breaks_an_invariant(first: int) -> None:
     assert {name: counts[name] for name, least in counts_min.items() if counts[name] < times * least} == {}
     for verb, labels in (("closed ", CAUSES), ("decided ", DECISIONS), ("released ", OUTCOMES)):
         assert {name.removeprefix(verb) for name in counts if name.startswith(verb)} <= labels, "metrics say 'other'"
+
+
+STATE_CHUNK: Final = 10_000 if os.environ.get("TIDEGATE_NIGHTLY") else 300
+STATE_COUNTS_MIN: Final = {
+    "checks by DESCRIBE_ACLS": 500,
+    "checks by DESCRIBE_USER_SCRAM_CREDENTIALS": 100,
+    "checks by LIST_OFFSETS": 100,
+    "checks by METADATA": 500,
+    "checks by login": 20,
+    "listener REFUSING": 20,
+    "listener UNREACHABLE": 20,
+    "responses to writes lost": 100,
+    "unfenced by a record": 10,
+    "writes checked by state": 1000,
+    "writes confirmed within an image": 20,
+    "writes of a stranger": 1000,
+    "writes without records": 300,
+}
+
+
+@pytest.mark.parametrize("seed", range(STATE_SEEDS, STATE_SEEDS + len(KINDS)))
+def test_brokers_with_state_hold_the_confirmed_writes(seed):
+    World(seed).run()
+
+
+@pytest.mark.no_cover
+@pytest.mark.slow
+@pytest.mark.ci
+def test_no_seed_with_state_breaks_an_invariant():
+    counts = Counter()
+    for seed in range(STATE_SEEDS, STATE_SEEDS + STATE_CHUNK):
+        world = World(seed)
+        world.run()
+        counts += world.counts
+    assert {name: counts[name] for name, least in STATE_COUNTS_MIN.items() if counts[name] < least} == {}
 
 
 RARE_ORDERS = {

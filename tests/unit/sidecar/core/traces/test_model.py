@@ -1,4 +1,4 @@
-"""Spin checks `routed_read.pml`: the five invariants suffice, and each of their parts is needed."""
+"""Spin checks the models of a routed read and of a confirmed write: the invariants suffice, and each is needed."""
 
 import re
 import subprocess
@@ -10,17 +10,20 @@ from tests.support.programs import program
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-MODEL = Path(__file__).with_name("routed_read.pml")
-WEAKENINGS = re.findall(r"^  (\w+),? +/\* \d", MODEL.read_text(), re.MULTILINE)
-STALE_READ = re.compile(r"assertion violated \(image\[\d\]>=seen\)")
+PROMISES = {"routed_read.pml": r"\(image\[\d\]>=seen\)", "confirmed_write.pml": "all_have_write"}
+"""Maps each model to a pattern for its assertion."""
+TEXTS = {model: Path(__file__).with_name(model).read_text() for model in PROMISES}
+WEAKENINGS = [
+    (model, name) for model in TEXTS for name in re.findall(r"^  (\w+),? +/\* \d", TEXTS[model], re.MULTILINE)
+]
 
 
-def search(weakening, folder, *, optimisation):
-    """Returns the report of a search of all states, which ends at the first stale read."""
+def search(model, weakening, folder, *, optimisation):
+    """Returns the report of a search of all states, which ends at the first broken promise."""
     spin = program("spin", "Spin")
     gcc = program("gcc", "GCC")
     for command in (
-        [spin, f"-DWEAKENING={weakening}", "-a", MODEL],
+        [spin, f"-DWEAKENING={weakening}", "-a", Path(__file__).with_name(model)],
         [gcc, optimisation, "-w", "-DSAFETY", "-DNOFAIR", "-DBFS", "-DMEMLIM=2000", "-o", "pan", "pan.c"],
         [folder / "pan", "-w24"],
     ):
@@ -29,17 +32,19 @@ def search(weakening, folder, *, optimisation):
     return result.stdout
 
 
-def test_no_read_is_stale(tmp_path):
-    report = search("none", tmp_path, optimisation="-O2")
+@pytest.mark.parametrize("model", PROMISES)
+def test_the_promise_holds(model, tmp_path):
+    report = search(model, "none", tmp_path, optimisation="-O2")
     assert "errors: 0" in report
     assert "Search not completed" not in report
     assert "too small" not in report
 
 
-@pytest.mark.parametrize("weakening", WEAKENINGS)
-def test_weakening_makes_a_read_stale(weakening, tmp_path):
-    assert STALE_READ.search(search(weakening, tmp_path, optimisation="-O0"))
+@pytest.mark.parametrize(("model", "weakening"), WEAKENINGS)
+def test_weakening_breaks_the_promise(model, weakening, tmp_path):
+    assert re.search(f"assertion violated {PROMISES[model]}", search(model, weakening, tmp_path, optimisation="-O0"))
 
 
 def test_every_weakening_is_tried():
-    assert set(WEAKENINGS) == set(re.findall(r"weak\((\w+)\)", MODEL.read_text())) - {"name"}
+    used = {(model, name) for model in TEXTS for name in re.findall(r"weak\((\w+)\)", TEXTS[model]) if name != "name"}
+    assert set(WEAKENINGS) == used
