@@ -229,7 +229,7 @@ def scenario_of(seed: int) -> Scenario:
 
 
 def _with_state(scenario: Scenario, random: Random) -> Scenario:
-    """Returns the scenario with brokers that hold state. Most of its writes succeed, and wait until they are applied."""
+    """Returns the scenario with brokers that hold state. Most writes succeed, and wait until they are applied."""
     return replace(
         scenario,
         has_state=True,
