@@ -40,7 +40,8 @@ class Checks:
     Attributes:
         offsets: of each object whose write was committed, by name.
         deleted: the offset at which a topic was deleted again, by name.
-        untold: the names for which a broker could not be asked.
+        untold: the names whose writes only the log head can locate, because a broker could not be asked, or because an
+            older object looks the same.
     """
 
     def __init__(self, driver):
@@ -52,8 +53,8 @@ class Checks:
     def written(self, request, name, response):
         """Records the object of a write; returns the payload of the response."""
         if response.offset >= 0 and request.api_key != ApiKey.DELETE_TOPICS:
-            self.offsets[name] = response.offset
-        if request.api_key == ApiKey.ALTER_CONFIGS:
+            self.offsets[name] = max(response.offset, self.offsets.get(name, 0))
+        if request.api_key == ApiKey.ALTER_CONFIGS or request.note.planned.recreates:
             self.untold.add(name)
         return response_payload(request.api_key, request.api_version, name, response.error_code)
 
