@@ -58,7 +58,7 @@ def _times_out(patch: pytest.MonkeyPatch) -> None:
 
 @bug("own", "a write is proven against the brokers that were known before", Kind.MEMBERSHIP, EVERYWHERE, **JOINING)
 def _old_list(patch):
-    patch.setattr(Write, "lacks_list", False)
+    patch.setattr(Write, "lacks_list_at", lambda self, offset: False)
 
 
 @bug("own", "a write gives up its brokers at once", Kind.LAG, "writes_skip_brokers_for_a_reason")
@@ -100,7 +100,9 @@ def _not_asked(patch):
 def _not_served(patch):
     init = BrokerVerifier.__init__
     patch.setattr(
-        BrokerVerifier, "__init__", lambda self, *arguments, in_effect=True: init(self, *arguments, in_effect=False)
+        BrokerVerifier,
+        "__init__",
+        lambda self, *arguments, **options: init(self, *arguments, **options | {"in_effect": False}),
     )
 
 
