@@ -443,8 +443,11 @@ class ChildSidecar:
         The message has either the addresses of the sidecar, or the reason why the sidecar has not started.
         """
         # The process has its own timeout for the start. This timeout matters only if the process hangs.
-        report = self._reports.next(self._timeout_s + _FIRST_REPORT_MARGIN_S)
-        return report or {"error": "the sidecar did not start: see standard error", "is_invalid": False}
+        while (report := self._reports.next(self._timeout_s + _FIRST_REPORT_MARGIN_S)) is not None:
+            # A library in the sidecar process may print JSON too.
+            if report.keys() >= {"bootstrap", "fingerprints"} or report.keys() >= {"error", "is_invalid"}:
+                return report
+        return {"error": "the sidecar did not start: see standard error", "is_invalid": False}
 
 
 def _working_directory() -> str | None:

@@ -196,7 +196,8 @@ def _config(sections: dict[str, Any], free: Addresses) -> SidecarConfig:
 
 
 def _report(**fields: Any) -> None:
-    unwritten = f"{json.dumps(fields)}\n".encode()
+    # A library in this process may have printed half a line.
+    unwritten = f"\n{json.dumps(fields)}\n".encode()
     # The parent may have exited. The sidecar must still shut down gracefully, to deliver the parent's records.
     with suppress(BrokenPipeError):
         while unwritten:

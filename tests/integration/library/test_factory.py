@@ -272,8 +272,22 @@ def test_a_sidecar_starts_while_a_forked_process_has_its_pipe() -> None:
         }
         child.stdin.write(json.dumps(order).encode() + b"\n")
         child.stdin.flush()
-        assert b"must be HOST:PORT" in child.stdout.readline()
+        assert b"must be HOST:PORT" in next(line for line in child.stdout if line.strip())
     last_resort.cancel()
+
+
+@pytest.mark.parametrize(
+    "noise",
+    ["for _ in range(1500): print('noise')", "print('half a line', end='')", """print('{"error": "no agent"}')"""],
+    ids=["many lines", "half a line", "JSON"],
+)
+def test_something_may_print_while_python_starts(noise: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Not `sitecustomize`, because the child would find Debian's module of that name first.
+    (tmp_path / "uvloop.py").write_text(noise)
+    monkeypatch.setenv("PYTHONUNBUFFERED", "1")
+    monkeypatch.syspath_prepend(tmp_path)
+    with pytest.raises(ValueError, match="must be HOST:PORT"):
+        Factory(ConsistencyContextStore(), "9092")
 
 
 def test_the_program_may_have_a_module_of_its_own_numbers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

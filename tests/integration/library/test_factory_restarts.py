@@ -109,7 +109,7 @@ def test_settings_of_the_last_release_are_accepted(cluster):
     for _ in ("the first process", "its replacement"):
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
             print(json.dumps(settings), file=child.stdin, flush=True)
-            report = json.loads(child.stdout.readline())
+            report = json.loads(next(line for line in child.stdout if line.strip()))
             assert report.keys() == {"bootstrap", "admin", "brokers", "fingerprints", "user", "why_no_head"}
             client = login | {"security.protocol": "SASL_PLAINTEXT", "bootstrap.servers": report["bootstrap"]}
             assert cluster.shows_own_topic(AdminClient(client))
