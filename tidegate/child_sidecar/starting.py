@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Container
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
-from tidegate.child_sidecar import NotReady
+from tidegate.child_sidecar import SHORT_WAIT_S, NotReady
 from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 from tidegate.runtime.free_ports import LOOPBACK, free_ports
@@ -84,7 +84,8 @@ async def start(
             caught_up = await wait_caught_up(
                 client, brokers=awaited_brokers, topics=(), effective=False, timeout_s=timeout_s + extra_s
             )
-        timeout_s -= caught_up.waited_ms / 1000
+        # The brokers may have arrived at the last moment, and the sidecar still needs time to connect.
+        timeout_s = max(timeout_s - caught_up.waited_ms / 1000, SHORT_WAIT_S)
     for _ in range(TRIES):
         sockets = Sockets()
         # Without a timeout, clients already have the sidecar's address when it learns of the brokers. If a broker's

@@ -42,10 +42,11 @@ def cluster():
 
 
 @contextmanager
-def connected(bootstrap, *, writes=True, login=None):
+def connected(bootstrap, *options, writes=True, login=None):
     """Runs a client that has connected, and waits for `ends`."""
     client = CLIENT.format(login=login or {}, writes=writes)
-    command = [sys.executable, "-m", "tidegate", "run", "--bootstrap", bootstrap, "--", sys.executable, "-c", client]
+    run = [sys.executable, "-m", "tidegate", "run", "--bootstrap", bootstrap, *options]
+    command = [*run, "--", sys.executable, "-c", client]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, text=True, **pipes) as process:
         try:
@@ -78,7 +79,7 @@ def hiding(cluster, hidden):
 
 @pytest.mark.parametrize("hidden", ["nothing", "head", "offsets"])
 def test_it_waits_for_a_broker_that_is_fifteen_seconds_late(cluster, hidden):
-    with hiding(cluster, hidden) as bootstrap, connected(bootstrap) as process:
+    with hiding(cluster, hidden) as bootstrap, connected(bootstrap, "--brokers", "2") as process:
         cluster.lag(15_000, broker=2)
         code, errors = ends(process)
     assert (code, has_topic(cluster, 2)) == (0, True), errors
