@@ -13,6 +13,8 @@ class ListingFaults(Faults):
     def _choices(self):
         faults = super()._choices()
         faults[Kind.MEMBERSHIP] += [self._unfence_late, self._unfence_stranger] * 6
+        # These seeds have long pauses, in which no other write asks for a later list of brokers.
+        faults[Kind.ELECTIONS] += [self._unfence_late, self._unfence_stranger] * 4
         faults[Kind.NETWORK] += [self._fail_listener] * 10
         return faults
 
@@ -39,11 +41,11 @@ class ListingFaults(Faults):
     def _unfence_during_write(self, node):
         """Lets a listed broker be late too, so that the write is probably still held when ``node`` is unfenced."""
         random = self._random
-        late_ms = random.uniform(50, 400)
+        late_ms = random.uniform(200, 600)
         self._nodes[random.choice(self._world.unfenced)].pause(late_ms)
-        node.pause(random.uniform(300, 1500))
+        node.pause(late_ms + random.uniform(100, 1000))
         self._disturb(0)
-        self._clock.after(random.uniform(0, late_ms), partial(self._record_fencing, node, is_fenced=False))
+        self._clock.after(random.uniform(0.3, 0.9) * late_ms, partial(self._record_fencing, node, is_fenced=False))
 
     def _record_fencing(self, node, *, is_fenced):
         world = self._world

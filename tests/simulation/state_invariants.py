@@ -32,6 +32,7 @@ def listed_brokers_hold_the_write(driver, note):
         if lack := promised_lack(driver, note, process):
             was_listed = node_id in world.registrations.listed_since(offset)
             facts = "listed" if was_listed else "unfenced since"
+            facts += ", unknown to the sidecar" * (node_id not in driver.observer.watched)
             facts += ", has refused the login" * (node_id in driver.observer.refusing_login)
             codes = [code.name for code in note.result.codes.values()]
             raise Violation("listed_brokers_hold_the_write", f"{note} {codes}: broker {node_id} ({facts}) {lack}")
@@ -40,8 +41,9 @@ def listed_brokers_hold_the_write(driver, note):
 def note_known_offsets(driver):
     """Notes, for each held write and each broker, the highest offset that the sidecar knew while the broker lacked it.
 
-    The sidecar cannot have confirmed the broker before, so its last list of brokers must be at least that recent. An
-    offset no longer counts once the brokers that reported it are lost.
+    The sidecar cannot have confirmed the broker before, so its last list of brokers must be at least that recent. Nor
+    can it have done so before a probe found the write there, unless responses carry offsets too. An offset no longer
+    counts once the brokers that reported it are lost.
     """
     world, observer = driver.world, driver.observer
     highest = max(observer.positions.values(), default=-1)
@@ -53,10 +55,15 @@ def note_known_offsets(driver):
             for node_id, offset in note.known_offsets.items()
             if node_id in observer.watched
         }
-        for node_id in observer.positions:
+        for node_id, position in observer.positions.items():
             process = world.nodes[node_id].process
-            if process and process.started_at < note.response.offset and promised_lack(driver, note, process):
+            if process is None or process.started_at >= note.response.offset:
+                continue
+            was_unknown = node_id not in note.found_at and not world.scenario.carries_state
+            if was_unknown or promised_lack(driver, note, process):
                 note.known_offsets[node_id] = highest
+            if position >= note.response.offset:
+                note.found_at.add(node_id)
 
 
 def promised_lack(driver, note, process, visible=None, held=None):
