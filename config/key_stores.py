@@ -15,7 +15,15 @@ from pathlib import Path
 from typing import Final, Literal, TypeAlias
 
 from tidegate.config import jks
-from tidegate.config.files import Source, file_error, read_bytes, read_secret, with_newlines, without_mark
+from tidegate.config.files import (
+    DefaultTrustStore,
+    Source,
+    file_error,
+    read_bytes,
+    read_secret,
+    with_newlines,
+    without_mark,
+)
 
 log = logging.getLogger("tidegate.config")
 
@@ -73,7 +81,9 @@ def read_pem(source: Source, label: Label, password_file: Source | None = None, 
             return _blocks(without_mark(source, content).decode("latin-1"), label)
     except PermissionError as error:
         reason = f"cannot be opened with the password in {password_file}, or is damaged"
-        if password_file is None:
+        if password_file is None and isinstance(source, DefaultTrustStore):
+            reason = "needs its password in -Djavax.net.ssl.trustStorePassword"
+        elif password_file is None:
             names = "ssl.keystore.password, or key" if own else "ssl.truststore.password, or ca"
             reason = f"needs its password; set {names}_password_file in YAML"
         elif error.args:

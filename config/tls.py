@@ -140,7 +140,8 @@ def _load_common(context: TlsContext, files: Ssl) -> None:
                 raise
             reason = (
                 f"{error}. Correct the store or -Djavax.net.ssl.trustStorePassword, name another store in "
-                "ssl.truststore.location, or remove the option to trust the system's CAs"
+                "ssl.truststore.location (for an OAuth token endpoint, as an option in sasl.jaas.config), or remove "
+                "the option -Djavax.net.ssl.trustStore to trust the system's CAs"
             )
             raise file_error("-Djavax.net.ssl.trustStore", reason) from None
     if files.crl_file is not None:

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
 
 import tidegate
 from tests.support.certificates import Authority
@@ -262,12 +264,36 @@ sasl.oauthbearer.token.endpoint.url="""
 )
 def test_unreadable_store_is_refused_only_where_tls_uses_it(properties, exit_code, store, tmp_path, monkeypatch):
     monkeypatch.setenv("KAFKA_OPTS", f"-Djavax.net.ssl.trustStore={store}")
-    read(properties.format(ca_file=Authority(tmp_path).ca_file))
-    result = CliRunner().invoke(command, ["check", "--files", "client.properties"])
+    result = check_files(properties.format(ca_file=Authority(tmp_path).ca_file))
     assert result.exit_code == exit_code
     assert (
         ("-Djavax.net.ssl.trustStore: " in result.stderr) == ("remove the option" in result.stderr) == bool(exit_code)
     )
+
+
+def check_files(properties):
+    read(properties)
+    return CliRunner().invoke(command, ["check", "--files", "client.properties"])
+
+
+def test_advice_for_a_store_without_its_password_works(tmp_path, monkeypatch):
+    certificate = x509.load_pem_x509_certificate(Authority(tmp_path).ca_file.read_bytes())
+    encryption = BestAvailableEncryption(b"changeit")
+    Path("a.p12").write_bytes(pkcs12.serialize_key_and_certificates(None, None, None, [certificate], encryption))
+    monkeypatch.setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=a.p12")
+    error = check_files("security.protocol=SSL").stderr
+    assert "a.p12: needs its password in -Djavax.net.ssl.trustStorePassword" in error
+    assert "ssl.truststore.password" not in error
+    monkeypatch.setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStorePassword=changeit", " ")
+    assert check_files("security.protocol=SSL").exit_code == 0
+
+
+def test_advice_for_an_unreadable_store_works_for_the_token_endpoint(tmp_path, monkeypatch):
+    monkeypatch.setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=login.conf")
+    ca_file = Authority(tmp_path).ca_file
+    properties = f"ssl.truststore.location={ca_file}\n{ISSUER.replace('PLAINTEXT', 'SSL')}https://localhost:1"
+    assert "for an OAuth token endpoint, as an option in sasl.jaas.config" in check_files(properties).stderr
+    assert check_files(properties.replace(";", f' ssl.truststore.location="{ca_file}";')).exit_code == 0
 
 
 @pytest.mark.parametrize("option", ['unsecuredLoginStringClaim_sub="ann"', 'clientId="${unset}"'])
