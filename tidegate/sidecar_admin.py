@@ -14,7 +14,7 @@ TOKEN_TIMEOUT_S: Final = 30.0
 RESPONSE_BYTES_MAX: Final = 64 << 20
 REMOTE_REFUSAL: Final = (
     "serves only /livez, /readyz and /metrics at an address that is not loopback: set admin.token_file and send that "
-    "admin token, or set admin.allow_remote_without_token to true"
+    "admin token, or set admin.allow_remote_without_token to true and send SIGHUP to the sidecar"
 )
 """The end of a sentence about a sidecar that has no admin token, and has responded with status 403."""
 

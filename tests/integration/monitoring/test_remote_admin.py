@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 POD = "192.0.2.1"
 PRIVATE = ("/", "/brokers", "/head", "/sessions", "/held", "/recent", "/config", "/token")
-WAYS_OUT = ("admin.token_file", "admin.allow_remote_without_token")
+WAYS_OUT = ("admin.token_file", "admin.allow_remote_without_token to true and send SIGHUP")
 
 
 class Pod:
