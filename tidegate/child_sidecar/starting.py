@@ -159,16 +159,19 @@ def why_unconfirmed(app: App, no_login: str | None) -> str | None:
 
     `no_login` is the result of `why_no_login` at the start.
     """
-    gate = app.driver.core.gate
+    gate, cluster = app.driver.core.gate, app.driver.core.cluster
     if no_login and not has_logged_in(app) and gate.barrier.has_seen_write:
         return (
             "its metadata changes are not confirmed, because the sidecar has never logged in to the brokers. "
             f"Pass a login with --command-config FILE. The cause: {no_login}"
         )
     if node_ids := gate.final_wait.failed_at:
+        # Without the log head, `wait` fails unless an option names something that it can check.
+        option = " --require-guarantee degraded" if cluster.lacks_head else ""
+        option = " --topic NAME" if cluster.has_no_offsets else option
         return (
             f"after {WAIT_MS_MAX // 1000} s its metadata changes are not known to be applied on "
-            f"{broker_names(node_ids)}. Run `tidegate wait` before you rely on them"
+            f"{broker_names(node_ids)}. Run `tidegate wait{option}` before you rely on them"
         )
     return None
 

@@ -1,6 +1,7 @@
 """`run -- COMMAND` exits with 0 only if the next step can rely on the command's changes, and otherwise with 4."""
 
 import os
+import re
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -79,7 +80,7 @@ def hiding(cluster, hidden):
 
 @pytest.mark.parametrize("hidden", ["nothing", "head", "offsets"])
 def test_it_waits_for_a_broker_that_is_fifteen_seconds_late(cluster, hidden):
-    with hiding(cluster, hidden) as bootstrap, connected(bootstrap, "--brokers", "2") as process:
+    with hiding(cluster, hidden) as bootstrap, connected(bootstrap) as process:
         cluster.lag(15_000, broker=2)
         code, errors = ends(process)
     assert (code, has_topic(cluster, 2)) == (0, True), errors
@@ -95,6 +96,19 @@ def test_it_exits_with_4_if_a_broker_is_stuck(cluster):
         assert "has died" not in errors
         code, errors = ends(reader)
         assert (code, "waiting" in errors) == (0, False)
+
+
+@pytest.mark.parametrize("hidden", ["head", "offsets"])
+def test_the_advised_wait_works_without_the_log_head(cluster, hidden):
+    with hiding(cluster, hidden) as bootstrap, connected(bootstrap, "--brokers", "2") as process:
+        cluster.lag(STUCK_MS, broker=2)
+        code, errors = ends(process)
+        assert code == 4, errors
+        cluster.lag(0, broker=2)
+        (advice,) = re.findall(f"{SUCCEEDED}.* Run `(.*)`", errors)
+        command = [sys.executable, "-m", *advice.replace("NAME", "orders").split(), "--bootstrap", bootstrap]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, has_topic(cluster, 2)) == (0, True), done.stderr
 
 
 def test_another_exit_code_stays(cluster):
