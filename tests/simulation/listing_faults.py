@@ -51,6 +51,8 @@ class ListingFaults(Faults):
         world = self._world
 
         def committed(offset):
+            if world.healed:
+                return
             (world.fenced.add if is_fenced else world.fenced.discard)(node.node_id)
             world.register_brokers(offset)
             world.counts["fenced by a record" if is_fenced else "unfenced by a record"] += 1

@@ -203,6 +203,9 @@ class World:
             self._answer_slow(response)
         for node_id in self.members:
             self.nodes[node_id].heal()
+        if self.fenced:
+            self.fenced.clear()
+            self.register_brokers()
         self.describe()
         if self._noop_ms is None:
             self.clock.after(NOOP_HEALED_MS, self._noop)
