@@ -336,7 +336,17 @@ def _may_create(patch: Patch) -> None:
     patch.setattr(Exchange, "may_be_resent", property(lambda self: self.stamp is not None))
 
 
-@bug("own", "reads in flight are not repeated with the read ahead", Kind.CALM, "reads_of_a_client_never_go_back")
+@bug(
+    "own",
+    "reads in flight are not repeated with the read ahead",
+    Kind.CALM,
+    "reads_of_a_client_never_go_back",
+    burst=0.8,
+    requests=30,
+    carries_state=True,
+    strict_state=True,
+    apply_ms=(20, 100),
+)
 def _followers_in_flight(patch: Patch) -> None:
     patch.setattr(Exchange, "overtaken", property(lambda _: False, lambda *_: None))
 
