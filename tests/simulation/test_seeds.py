@@ -234,12 +234,12 @@ def test_no_outage_breaks_an_invariant(changes):
 @pytest.mark.slow
 def test_no_fast_read_breaks_an_invariant():
     counts = Counter()
-    for seed in range(NEW_SEEDS, NEW_SEEDS + CHUNK // 4):
+    for seed in range(NEW_SEEDS, NEW_SEEDS + CHUNK // 2):
         world = World(seed, **FAST_READS)
         world.run()
         counts += world.counts
-    assert counts["fast route"] >= 10
-    assert counts["fast on a cached route"] >= 50
+    assert counts["fast route"] >= 20
+    assert counts["fast on a cached route"] >= 100
 
 
 @pytest.mark.no_cover
