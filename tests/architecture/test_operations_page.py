@@ -31,6 +31,7 @@ SELF_EXPLANATORY = {
     "the client does not use TLS",
     "the limit of open files",
     "the metadata log was recreated",
+    "the new configuration weakens security",
     "tried to authenticate, but listener",
     "upgrade failed, the running version keeps serving",
     "upgrade postponed for up to",

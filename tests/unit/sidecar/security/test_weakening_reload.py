@@ -70,6 +70,7 @@ def start(authority):
         each.reloader.close()
 
 
+@pytest.mark.logs("is not applied, because it weakens security")
 async def test_half_a_file_is_not_applied_until_it_is_whole(start, caplog):
     sidecar = start(CLUSTER + TOKEN)
     before = sidecar.config
@@ -133,7 +134,7 @@ async def test_accepted_weakening_that_awaits_a_restart_blocks_no_later_change(s
 
 async def test_default_trust_store_that_is_being_replaced_does_not_widen_the_trust(start, monkeypatch, caplog):
     monkeypatch.setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=store.pem")
-    certificate = Path("ca.pem").read_text()  # noqa: ASYNC240
+    certificate = Path("ca.pem").read_text()  # noqa: ASYNC240 - nothing else runs in this loop
     save({"store.pem": certificate})
     sidecar = start(CLUSTER + PROPERTIES)
     await sidecar.notices({"store.pem": None})
