@@ -50,7 +50,8 @@ async def lag(cluster, file=None, properties=""):
 async def test_following_the_advice_leads_to_a_tls_port(tmp_path, authority, tls):
     file = tmp_path / "client.properties"
     async with FakeCluster(tls=tls) as cluster:
-        assert f"requires TLS; set security.protocol to SSL or SASL_SSL {NO_FILE}" in (await lag(cluster)).stderr
+        closed = await lag(cluster)
+        assert f"requires TLS (then set security.protocol to SSL or SASL_SSL {NO_FILE})" in closed.stderr
         untrusted = await lag(cluster, file, "security.protocol=SSL\n")
         assert (
             f"add the certificate of its CA to ssl.truststore.location or ssl.ca.location {IN_FILE}" in untrusted.stderr
