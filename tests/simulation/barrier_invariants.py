@@ -55,8 +55,10 @@ def writes_skip_brokers_for_a_reason(driver: "Driver", gave_up: GaveUp) -> None:
     if world.reloads or note.has_waited(scenario.wait_timeout_ms):
         return
     late = driver.observer.reported | driver.observer.overdue
+    refusing = driver.observer.refusing_login
+    skips_only_unlisted = set(gave_up.node_ids) - refusing == {UNLISTED}
     match gave_up.cause:
-        case "late" | "unproven" if gave_up.node_ids == (UNLISTED,) and late.issuperset(driver.observer.watched):
+        case "late" | "unproven" if skips_only_unlisted and (late | refusing).issuperset(driver.observer.watched):
             # No broker is left that could give a list in time.
             has_reason = True
         case "unproven" if all(map(driver.observer.is_at_still_head, gave_up.node_ids)):

@@ -175,6 +175,8 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "head refused after a position has fallen": 1900023495,
     "head granted before a fallen position is known": 1900055231,
     "the same with one broker": 1900058007,
+    "broker moves while it is fenced": 4000001246,
+    "each broker is late or refuses the login": 4000003220,
 }
 
 
