@@ -4,7 +4,7 @@ The same seed continues its sample, with the code and the tests of its first run
 90 % die, or if a mutant that was named survives.
 
 A change is another operator, a negated condition, a number plus one, the other truth value, a statement left out or
-another return value; some 12 800 are possible. They are made in a copy in `build/mutants`.
+another return value; some 20 000 are possible. They are made in a copy in `build/mutants`.
 
 A mutant meets those tests of the sidecar, the commands, the releases and the simulation that reach it and need no
 Kafka: its module's first, for 30 s at most. It dies, and is printed as `failed` or `hung`, if a test passes without it
