@@ -138,7 +138,7 @@ class Sasl(Section):
     username: Text | None = None
     """User name for PLAIN and SCRAM."""
     password_file: FileOrInline | None = None
-    """File with the password for PLAIN and SCRAM. A newline at the end of the file is ignored."""
+    """File with the password for PLAIN and SCRAM."""
     token_file: FileOrInline | None = None
     """File with the OAuth token for OAUTHBEARER. The sidecar reads the file again for every login."""
     token_command: Annotated[tuple[Text, ...], Entries(0, 100)] = ()
@@ -196,7 +196,7 @@ class Sasl(Section):
     from your AWS configuration.
     """
     kerberos_service_name: Text = "kafka"
-    """Kerberos service name of the brokers, for GSSAPI. It is the first part of a broker's Kerberos principal."""
+    """Kerberos service name of the brokers, for GSSAPI."""
     kerberos_principal: Text | None = None
     """Kerberos principal that the sidecar uses to log in. Required if you set `kerberos_keytab_file`. If null, the
     sidecar uses the principal in the Kerberos ticket cache.
@@ -303,14 +303,12 @@ class Probe(Section):
     """
 
     idle_interval_ms: Annotated[int, Whole(10, HOUR_MS)] | None = None
-    """How often an idle sidecar asks the brokers and controllers for their offsets in the metadata log. The sidecar is
-    idle when no client request is waiting for a broker to catch up. If null, the sidecar asks each broker roughly every
-    20 s, and asks the controllers (with DescribeQuorum) roughly every 45 s.
+    """How often an idle sidecar asks the brokers and controllers for their offsets in the metadata log. If null, the
+    sidecar asks each broker roughly every 20 s, and asks the controllers (with DescribeQuorum) roughly every 45 s.
     """
     min_interval_ms: Annotated[int, Whole(1, 10_000)] = 2
     """While clients wait for a broker to catch up, the sidecar repeatedly asks that broker for its offset in the
-    metadata log. This key is the minimum time between two such requests. The sidecar uses a longer interval if there
-    are many brokers, or if the broker gets metadata changes later than the other brokers.
+    metadata log. This key is the minimum time between two such requests.
     """
     timeout_ms: Annotated[int, Whole(10, 60_000)] = 1000
     """Timeout of the requests with which the sidecar asks a broker for its offset in the metadata log. After this
@@ -324,12 +322,12 @@ class Cluster(Section):
     """The Kafka cluster that the sidecar connects to."""
 
     bootstrap_servers: Annotated[tuple[Server, ...], Entries(1, SERVERS_MAX), SPLIT_AT_COMMAS]
-    """Brokers for the initial connection, like Kafka's `bootstrap.servers`. Write a list or a comma-separated string.
-    Required unless the properties file in `cluster.command_config` sets `bootstrap.servers`.
+    """Brokers for the initial connection, like Kafka's `bootstrap.servers`. Required unless the properties file in
+    `cluster.command_config` sets `bootstrap.servers`.
     """
     command_config: File | None = None
     """A Kafka client's properties file. The sidecar takes its security settings from this file instead of from the
-    section `cluster.security`. If the file has `bootstrap.servers`, you can also omit `cluster.bootstrap_servers`.
+    section `cluster.security`.
     """
     allowed_hosts: AllowedHosts = ()
     """Host names or patterns, such as `*.kafka.example`, of the brokers that the sidecar is allowed to connect to. The
@@ -424,8 +422,7 @@ class Consistency(Section):
     be stale.
     """
     scope: Annotated[Scope, ANY_CASE] = "service"
-    """Which clients always see each other's metadata changes. Such a set of clients is called a session. The response
-    to a client's metadata read includes every change that a client in the same session has made or seen. A session
+    """Which clients always see each other's metadata changes. Such a set of clients is called a session. A session
     consists of one connection (`connection`), all connections with the same client id (`client_id`), or all clients of
     this sidecar (`service`).
     """
@@ -489,13 +486,11 @@ class Limits(Section):
     connection. When the queued responses reach this size, the sidecar pauses reading from that client.
     """
     sessions: Annotated[int, Whole(1, 10_000_000)] = 10_000
-    """Maximum number of sessions that the sidecar remembers. A session is a set of clients that always see each other's
-    metadata changes (see `consistency.scope`). At the limit, the sidecar removes the least recently used session.
+    """Maximum number of sessions that the sidecar remembers (see `consistency.scope`). At the limit, the sidecar
+    removes the least recently used session.
     """
     session_idle_ms: Annotated[int, Whole(1000, 30 * DAY_MS)] = 1_800_000
-    """Time after which the sidecar removes an unused session. A session is a set of clients that always see each
-    other's metadata changes (see `consistency.scope`).
-    """
+    """Time after which the sidecar removes an unused session (see `consistency.scope`)."""
     drain_timeout_ms: Annotated[int, Whole(0, HOUR_MS)] = 30_000
     """How long the sidecar waits for its clients to disconnect after it has received SIGTERM. After this time, the
     sidecar closes the remaining connections.
