@@ -58,6 +58,7 @@ class AbsenceLookup(DelayedOperation):
         self._asking: dict[BrokerVerifier, Offset] = {}
         self._asked_count = 0
         self._absent: dict[NodeId, _Absent] = {}
+        self._passed: BrokerVerifier | None = None
 
     def absent_from(self, broker: Broker) -> Offset | None:
         """Returns an offset that this broker process had reached when it lacked all the objects, or None."""
@@ -90,6 +91,8 @@ class AbsenceLookup(DelayedOperation):
         verifier = BrokerVerifier(
             self._requests, self, broker, self._lookups, self._writer, self._record_result, at_once=IN_FLIGHT_MAX
         )
+        if self._passed is not None:
+            verifier.use_principal_of(self._passed)
         self._asking[verifier] = broker.visible if self._looks_at_image else broker.effective
         self._unasked.remove(broker.node_id)
         self._asked_count += 1
@@ -98,10 +101,11 @@ class AbsenceLookup(DelayedOperation):
         offset = self._asking.pop(verifier)
         if verifier.result is CheckResult.SHOWN and offset != UNKNOWN_OFFSET:
             self._absent[verifier.node_id] = _Absent(verifier.incarnation, offset)
+            self._passed = verifier
 
     def on_expiration(self) -> None:
         """Stops asking, and keeps the results. Also call this when the write's response has arrived."""
         if self.is_waiting:
             self._requests.purgatory.remove(self)
         self._asking.clear()
-        self._writer = None
+        self._writer = self._passed = None

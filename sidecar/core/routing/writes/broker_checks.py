@@ -234,8 +234,15 @@ class BrokerVerifier:
         broker's metadata offset confirms that the write is visible at the broker.
         """
         self._pending = other._further_checks(broker)
-        self._as_client = other._as_client
+        self.use_principal_of(other)
         self._at_once = IN_FLIGHT_MAX
+
+    def use_principal_of(self, other: "BrokerVerifier") -> None:
+        """Sends the checks as the principal that worked for ``other``. Call this before `ask`.
+
+        Otherwise each broker would deny the sidecar's own principal first, and log that denial.
+        """
+        self._as_client = other._as_client
 
     def _further_checks(self, broker: Broker) -> list[Describe]:
         assert self.further is not None, "a response has shown the object"

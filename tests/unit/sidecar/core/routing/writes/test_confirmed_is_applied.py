@@ -20,9 +20,11 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.actions import ListBrokers
 from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin
 from tidegate.sidecar.core.cluster.events import LoginRefused, ProbeDelayed
+from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered
 from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes.broker_checks import DESCRIBERS_MAX, PAUSE_MS_MIN
 from tidegate.sidecar.core.routing.writes.bulk_jobs import BULK_MS
 
 SCRAM = ApiKey.ALTER_USER_SCRAM_CREDENTIALS
@@ -173,6 +175,22 @@ def test_a_lookup_creates_no_topic():
     asked = asked_while_on_its_way(patient())
     assert sorted(each.node_id for each in asked) == [1, 2]
     assert not any(each.check.request["allow_auto_topic_creation"] for each in asked)
+
+
+def test_only_the_first_brokers_deny_the_lookups_of_a_sidecar_that_may_not_describe_the_topic():
+    talk = patient(brokers=8)
+    talk.probe_soon(*range(1, 9))
+    for node_id in range(1, 9):
+        talk.shows(node_id, 10)
+    asked = recorded(talk, AskBroker)
+    talk.request(talk.client(1, identity=7), CREATE, payload=payload_of(CREATE, 7, TOPIC), api_version=7)
+    while talk.questions:
+        question = talk.questions[0]
+        error = "TOPIC_AUTHORIZATION_FAILED" if question.identity == OWN else "UNKNOWN_TOPIC_OR_PARTITION"
+        talk.answers(question.node_id, {"topics": [{"error_code": ErrorCode[error]}]})
+        talk.wait(PAUSE_MS_MIN)
+    assert sorted(each.node_id for each in asked if each.identity == 7) == list(range(1, 9))
+    assert sum(each.identity == OWN for each in asked) == DESCRIBERS_MAX
 
 
 def test_no_lookup_is_sent_without_the_log_head():
