@@ -1,9 +1,9 @@
 """Decides which brokers are overloaded, by comparing how long they take to answer probes. A probe is an ApiVersions
 request that the sidecar sends itself.
 
-A probe is the same work for every broker, so the times can be compared (ARCHITECTURE.md, "Routing"). Clients' requests
-cannot be compared: a Fetch may wait for records on purpose, and a read may just be large. So a slow read only starts a
-comparison, in which the read's broker and a few other brokers are probed.
+A probe is the same work for every broker, so the times can be compared. Clients' requests cannot be compared: a Fetch
+may wait for records on purpose, and a read may just be large. So a slow read only starts a comparison, in which the
+read's broker and a few other brokers are probed.
 
     a probe is slow    if it takes more than twice the quickest broker's time, plus `SLACK_MS`
     overload begins    with the second slow probe in a row, or if a slow probe stays unanswered for `OVERDUE_MS` more
