@@ -1,6 +1,6 @@
 """The latency of reads while one of three brokers responds 200 ms late, and after the backend has lost its log.
 
-Each case gets a new gateway and a new sidecar with default settings. The results are in docs/reference/measurements.md.
+Each case gets a new gateway and a new sidecar with default settings.
 """
 
 import argparse
