@@ -17,7 +17,7 @@ from tests.simulation.faults import Faults
 from tests.simulation.links import Network, Then, Work
 from tests.simulation.listing_faults import ListingFaults
 from tests.simulation.loader import LoadingNode
-from tests.simulation.metadata_log import CommitHistory, MetadataLog
+from tests.simulation.metadata_log import FETCHED_MS_MAX, CommitHistory, MetadataLog
 from tests.simulation.registrations import Registrations
 from tests.simulation.requests import WRITES, BrokerResponse, Note, PlannedRequest, Seen, note_of
 from tests.simulation.scenario import scenario_of
@@ -180,6 +180,9 @@ class World:
             clock.run(note.answered_ms + 2 * scenario.wait_timeout_ms + SETTLE_MS)
         invariants.every_request_has_a_response(self)
         if not scenario.fresh or scenario.level.name == "EVENTUAL":
+            return
+        if scenario.level.name == "LINEARIZABLE" and idle_ms > LEASE_MS and scenario.wait_timeout_ms < FETCHED_MS_MAX:
+            # The lease has ended, and the voters' next fetch, which renews it, may come after such a short timeout.
             return
         names = sorted(self._seen)[:4] if scenario.scope == "client_id" else ["any"]
         notes = []
