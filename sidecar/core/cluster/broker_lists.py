@@ -39,7 +39,7 @@ class BrokerLists:
     Only one request is in flight at a time, unless a broker takes longer than `HEDGE_MS` to respond.
 
     Attributes:
-        listed_at: a list has come from a metadata image at or after this offset. It is -1 if no list has come.
+        listed_at: the known brokers include all of a list from a metadata image at or after this offset, or -1.
     """
 
     def __init__(self, turn: ClusterTurn) -> None:

@@ -137,6 +137,22 @@ def test_a_broker_that_is_unfenced_during_the_hold_is_awaited():
     assert reach(talk, 14, 3)
 
 
+def test_a_restarted_broker_is_awaited_although_a_stale_list_omits_it():
+    talk = patient(brokers=3)
+    talk.down(3)
+    writes(talk, talk.client(1))
+    talk.head(quorum(12))
+    assert not reach(talk, 12, 1, 2)
+    talk.lists_at_once = False
+    lines = talk.described(1, 2) + talk.settle()
+    assert "deliver" not in lines
+    assert talk.listed(1, 2, 3) == ["watch 3"]
+    talk.lists_at_once = True
+    talk.up(3, at=9)
+    assert not reach(talk, 12, 3)
+    assert reach(talk, 13, 3)
+
+
 def test_a_list_is_requested_only_if_the_present_one_is_older():
     talk = patient()
     lists = recorded(talk, ListBrokers)
