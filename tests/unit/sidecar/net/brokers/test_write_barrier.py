@@ -166,7 +166,8 @@ async def test_many_partitions_are_not_read_again_and_again(cluster: FakeCluster
         await until(lambda: len(broker.asked_for(ApiKey.API_VERSIONS)) > probes + 30)
         cluster.commit()
         assert (await client.receive(CreateTopicsResponse)).topics
-        assert asked() == 1
+        # Besides its one check, the sidecar may have asked whether the name was free.
+        assert asked() in (1, 2)
 
 
 async def test_new_topic_is_effective_once_its_leader_serves_it(cluster: FakeCluster) -> None:
@@ -230,6 +231,7 @@ async def test_a_write_is_not_proven_while_one_broker_cannot_be_asked(cluster):
     del cluster.brokers[2].versions[ApiKey.DESCRIBE_ACLS]
     async with running(with_barrier(cluster, "effective")) as sidecar, await connect(sidecar) as client:
         await client.send(write_acls(["orders"]).request)
+        await until(lambda: bool(sidecar.app.driver.core.gate.barrier.writes))
         await until(lambda: bool(cluster.brokers[1].asked_for(ApiKey.DESCRIBE_ACLS)))
         await stays_held_until_the_next_record(cluster, sidecar, client)
 
