@@ -98,6 +98,7 @@ limits:
 admin:
   bind: "127.0.0.1:9464"                  # HTTP address of the status page, the health checks and /metrics
   token_file: null                        # file with the admin token, which HTTP requests must send as a bearer token, except health checks
+  allow_remote_without_token: false       # without token_file, also serve the status page, the reports and /token at addresses other than loopback
 
 logging:
   level: info                             # debug | info | warning | error
