@@ -23,6 +23,7 @@ from tidegate.sidecar.core.cluster.events import LoginRefused, ProbeDelayed
 from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered
+from tidegate.sidecar.core.exchanges.names import EVERYTHING
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.broker_checks import DESCRIBERS_MAX, PAUSE_MS_MIN
 from tidegate.sidecar.core.routing.writes.bulk_jobs import BULK_MS
@@ -225,7 +226,7 @@ def test_no_lookup_is_sent_to_a_throttled_broker():
     assert {each.node_id for each in asked_while_on_its_way(talk)} == {1}
 
 
-def test_no_lookup_is_sent_during_a_bulk_job():
+def in_bulk_job():
     talk = patient(Barrier.AUTO, wait_timeout_ms=2 * BULK_MS)
     writes(talk, talk.client(1), "first")
     talk.head(quorum(12))
@@ -233,4 +234,20 @@ def test_no_lookup_is_sent_during_a_bulk_job():
     talk.shows(1, 12)
     talk.shows(2, 12)
     assert PROVEN[0] in talk.shows(1, 13) + talk.shows(2, 13)
+    return talk
+
+
+def test_no_lookup_is_sent_during_a_bulk_job():
+    talk = in_bulk_job()
+    for _ in range(3):
+        assert asked_while_on_its_way(talk) == []
+        talk.write(talk.client(1), ACLS, *ACL)
+
+
+def test_a_bulk_job_gets_lookups_only_while_its_new_topics_are_awaited():
+    talk = in_bulk_job()
+    writes(talk, talk.client(1), "second")
+    talk.head(quorum(15))
+    assert talk.uses(talk.client(2), PRODUCE, EVERYTHING) == []
+    assert sorted(each.node_id for each in asked_while_on_its_way(talk)) == [1, 2]
     assert asked_while_on_its_way(talk) == []
