@@ -8,6 +8,7 @@ tracks only times. `use_table` tracks which resources were written and used.
 """
 
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Final
 
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -91,12 +92,14 @@ class WriteSeries:
         since_ms, waited_ms: the bulk timer. These are the time at which the timer started, and how long responses have
             been held since then.
         released_ms: the time at which the response to the latest write was sent.
+        read_ms: the latest time at which a read of this client had to wait for a write.
         is_reported: the series has been logged and counted as a bulk job.
     """
 
     since_ms: float
     released_ms: float
     waited_ms: float = 0.0
+    read_ms: float = -inf
     countdown: _Countdown = _Countdown()
     is_bulk: bool = False
     is_reported: bool = False
@@ -151,6 +154,18 @@ class BulkJobDetector:
         if len(self._series) > CLIENTS_MAX:
             del self._series[next(iter(self._series))]
         return series
+
+    def record_held_read(self, exchange: Exchange) -> None:
+        """Records that a read has to wait for a write of its session."""
+        if (series := self._series_of(exchange)) is not None:
+            series.read_ms = self._turn.now_ms
+
+    def waits_for_checks(self, job: WriteSeries | None) -> bool:
+        """Returns whether a client is likely to wait for the checks of its writes. Pass the result of `job_of`.
+
+        A bulk job waits only if it reads between its writes, because a read waits until a new ACL is applied.
+        """
+        return job is None or self._turn.now_ms <= job.read_ms + GAP_MS
 
     def job_of(self, exchange: Exchange) -> WriteSeries | None:
         """Returns the `WriteSeries` that a write belongs to, if the sidecar treats that series as a bulk job. Otherwise

@@ -23,7 +23,6 @@ from tidegate.sidecar.core.cluster.events import LoginRefused, ProbeDelayed
 from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered
-from tidegate.sidecar.core.exchanges.names import EVERYTHING
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.broker_checks import DESCRIBERS_MAX, PAUSE_MS_MIN
 from tidegate.sidecar.core.routing.writes.bulk_jobs import BULK_MS
@@ -244,10 +243,9 @@ def test_no_lookup_is_sent_during_a_bulk_job():
         talk.write(talk.client(1), ACLS, *ACL)
 
 
-def test_a_bulk_job_gets_lookups_only_while_its_new_topics_are_awaited():
+def test_a_bulk_job_that_reads_between_its_writes_gets_lookups():
     talk = in_bulk_job()
-    writes(talk, talk.client(1), "second")
-    talk.head(quorum(15))
-    assert talk.uses(talk.client(2), PRODUCE, EVERYTHING) == []
+    talk.write(talk.client(1), ACLS, *ACL)
+    talk.request(talk.client(1), ApiKey.METADATA)
+    assert talk.core.gate.held, "the read waits for the ACL"
     assert sorted(each.node_id for each in asked_while_on_its_way(talk)) == [1, 2]
-    assert asked_while_on_its_way(talk) == []
