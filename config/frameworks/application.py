@@ -20,6 +20,7 @@ from tidegate.config.faults import ConfigError
 from tidegate.config.files import file_error, read_unmarked, with_newlines
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
+from tidegate.config.frameworks.build_files import is_built_with_quarkus
 from tidegate.config.frameworks.clients import (
     OF_LOGIN,
     PLAIN_FILE,
@@ -149,12 +150,12 @@ def _refuse_guess(application: Application, read: Reader, found: Reading, *, use
     """Raise `ConfigError` if the login in `found` depends on the profile `prod`, and nothing has selected that profile.
     If `uses_servers` is true, the same applies to the brokers.
 
-    Call this if nothing indicates which framework the application uses. Quarkus would read the file of `prod`, but
+    Call this if no key indicates which framework the application uses. Quarkus would read the file of `prod`, but
     another application reads only its main file, and may mean another cluster.
     """
     main = application.file
     files = [str(file) for suffix in SUFFIXES if os.path.isfile(file := main.with_name(f"{main.stem}-prod{suffix}"))]
-    if not files:
+    if not files or is_built_with_quarkus(main):
         return
     try:
         without = read(replace(application, default_profiles=())).settings

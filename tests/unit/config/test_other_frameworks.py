@@ -45,6 +45,7 @@ def run(tmp_path, monkeypatch):
             if name.isupper():
                 monkeypatch.setenv(name, text)
             else:
+                Path(name).parent.mkdir(parents=True, exist_ok=True)
                 Path(name).write_text(text)
         return from_arguments(command_config=next(iter(files)), command=command.split(), bootstrap=bootstrap).cluster
 
@@ -307,3 +308,37 @@ def test_each_way_out_of_a_guess_works(run):
 def test_profile_that_is_no_guess_or_changes_nothing_is_accepted(run, files, expected, caplog):
     assert host(run(files)) == expected
     assert caplog.messages == []
+
+
+PROJECT = {f"src/main/resources/{name}": text for name, text in GUESSED_LOGINS[1].items()}
+MAVEN_PLUGIN = "<plugin>\n  <artifactId>quarkus-maven-plugin</artifactId>\n</plugin>"
+
+
+@pytest.mark.parametrize(
+    "build_file",
+    [
+        {"pom.xml": f"<project><!-- orders --><build><plugins>{MAVEN_PLUGIN}</plugins></build></project>"},
+        {"build.gradle": "plugins {\r\n    id 'java' // orders\r\n    id 'io.quarkus'\r\n}\r\n"},
+        {"build.gradle.kts": 'plugins { id("io.quarkus") version "3.27.0" }'},
+    ],
+)
+def test_project_that_is_built_with_quarkus_keeps_prod(run, build_file, caplog):
+    cluster = run(PROJECT | build_file)
+    assert (host(cluster), cluster.security.sasl.username) == ("prod", "prod")
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        PROJECT,
+        PROJECT | {"pom.xml": "<dependency><groupId>io.quarkus.qute</groupId></dependency>"},
+        PROJECT | {"pom.xml": f"<!--\n{MAVEN_PLUGIN}\n-->"},
+        PROJECT | {"build.gradle": "plugins {\n  // id 'io.quarkus'\n  /*\n  id 'io.quarkus'\n  */\n}"},
+        PROJECT | {"build.gradle": "plugins {\n  id 'io.quarkus' version '3.27.0' apply false\n}"},
+        {f"jobs/of/{name}": text for name, text in GUESSED_LOGINS[1].items()} | {"pom.xml": MAVEN_PLUGIN},
+    ],
+)
+def test_build_file_that_proves_nothing_leaves_the_profile_a_guess(run, files):
+    with pytest.raises(ConfigError, match="changes the login"):
+        run(files)
