@@ -152,22 +152,27 @@ def shows_topic(cluster: FakeCluster, partitions: int) -> None:
 
 
 async def test_many_partitions_are_not_read_again_and_again(cluster: FakeCluster) -> None:
-    shows_topic(cluster, 15_000)
     broker = cluster.brokers[1]
+    create = broker.handlers[ApiKey.CREATE_TOPICS]
 
     def asked() -> int:
         return sum(bool(request.body and request.body["topics"]) for request in broker.asked_for(ApiKey.METADATA))
 
+    async def create_after_the_lookup(request: FakeRequest) -> dict[str, Any]:
+        await until(lambda: asked() == 1)
+        shows_topic(cluster, 15_000)
+        return create(request)
+
+    broker.handlers[ApiKey.CREATE_TOPICS] = create_after_the_lookup
     async with running(with_barrier(cluster, "effective")) as sidecar, await connect(sidecar) as client:
         await sends_write(sidecar, client)
         cluster.brokers[2].position = cluster.offset
-        await until(lambda: asked() > 0)
+        await until(lambda: asked() > 1)
         probes = len(broker.asked_for(ApiKey.API_VERSIONS))
         await until(lambda: len(broker.asked_for(ApiKey.API_VERSIONS)) > probes + 30)
         cluster.commit()
         assert (await client.receive(CreateTopicsResponse)).topics
-        # Besides its one check, the sidecar may have asked whether the name was free.
-        assert asked() in (1, 2)
+        assert asked() == 2, "one lookup before the topic existed, and one check"
 
 
 async def test_new_topic_is_effective_once_its_leader_serves_it(cluster: FakeCluster) -> None:
