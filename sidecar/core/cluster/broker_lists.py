@@ -39,7 +39,8 @@ class BrokerLists:
     Only one request is in flight at a time, unless a broker takes longer than `HEDGE_MS` to respond.
 
     Attributes:
-        listed_at: the known brokers include all of a list from a metadata image at or after this offset, or -1.
+        listed_at: a write at or below this metadata offset needs no new list, because the sidecar knows every broker
+            of a list that is at least as recent. It is -1 if there is no such list.
     """
 
     def __init__(self, turn: ClusterTurn) -> None:
@@ -101,6 +102,13 @@ class BrokerLists:
     def discovered(self, position: Offset) -> None:
         """Records the metadata offset of a list of brokers, so that `is_outdated` can recognise older lists."""
         self._newest = max(self._newest, position)
+
+    def record_removal(self, position: Offset) -> None:
+        """Records that brokers were removed because a list with the offset ``position`` omits them.
+
+        A stale list can omit a broker that has just restarted. So a write above ``position`` needs a new list.
+        """
+        self.listed_at = min(self.listed_at, position)
 
     def is_outdated(self, position: Offset, view: View) -> bool:
         """Returns whether a list of brokers with the offset ``position`` is outdated, because the sidecar already has a

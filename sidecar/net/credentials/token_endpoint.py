@@ -49,7 +49,7 @@ class TokenEndpoint:
         self._encodes = False
 
     def request(self) -> bytes:
-        """Returns the result of `request_token`, and raises its errors."""
+        """Requests a token, and returns the endpoint's JSON response. See `request_token` for the errors."""
         sasl, encodes = self._sasl, self._encodes
         try:
             return request_token(sasl, self._advice, encodes=encodes)

@@ -104,7 +104,11 @@ class AbsenceLookup(DelayedOperation):
             self._passed = verifier
 
     def on_expiration(self) -> None:
-        """Stops asking, and keeps the results. Also call this when the write's response has arrived."""
+        """Ends the lookups after ``wait_timeout_ms``."""
+        self.end()
+
+    def end(self) -> None:
+        """Stops asking the brokers, and keeps the answers that have arrived."""
         if self.is_waiting:
             self._requests.purgatory.remove(self)
         self._asking.clear()

@@ -238,9 +238,10 @@ class BrokerVerifier:
         self._at_once = IN_FLIGHT_MAX
 
     def use_principal_of(self, other: "BrokerVerifier") -> None:
-        """Sends the checks as the principal that worked for ``other``. Call this before `ask`.
+        """Makes this verifier send its checks as the principal with which ``other`` got answers from another broker.
 
-        Otherwise each broker would deny the sidecar's own principal first, and log that denial.
+        That is the sidecar's own principal, or the client's if the sidecar's was denied. Without this call, each broker
+        would deny the sidecar's principal again, and log that denial. Call this before `ask`.
         """
         self._as_client = other._as_client
 

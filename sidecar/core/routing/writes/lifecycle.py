@@ -33,6 +33,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
+from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.names import Names
 from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
@@ -134,6 +135,11 @@ class Lifecycle:
             self.expired.names = Names()
             if self.is_shown_everywhere(earlier):
                 self.expired.deleted = write.deleted
+
+    def head_confirmed(self, head: Head) -> None:
+        """Passes a new head of the metadata log to the unconfirmed writes, because their offsets may be unknown."""
+        for write in self.unconfirmed:
+            write.resolve(head)
 
     def drop_failed(self) -> None:
         """Drops the pending writes that were possibly never committed, because their response was an error such as a

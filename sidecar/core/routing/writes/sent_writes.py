@@ -61,7 +61,7 @@ class SentWrite:
     def forget_lookup(self) -> None:
         """Stops asking the brokers, and discards their answers."""
         if self.lookup is not None:
-            self.lookup.on_expiration()
+            self.lookup.end()
             self.lookup = None
 
     def certain_records(self) -> OtherWrite | None:
@@ -120,7 +120,7 @@ class SentWrites:
             write.received = self._purgatory.turn.seq
             write.writer = None
             if write.lookup is not None:
-                write.lookup.on_expiration()
+                write.lookup.end()
         return write
 
     def reset(self) -> None:
