@@ -313,4 +313,6 @@ def test_own_login_is_rotated_as_the_manual_says(cluster, store, tmp_path, monke
         write(NEW)
         cluster.restart_brokers()
         admin = factory.admin(cluster.config())
+        # A client may see its topic by chance, before the sidecar has logged in with the new password.
+        until(lambda: has_guarantee(store))
         until(lambda: cluster.shows_own_topic(admin))
