@@ -312,12 +312,19 @@ def test_profile_that_is_no_guess_or_changes_nothing_is_accepted(run, files, exp
 
 PROJECT = {f"src/main/resources/{name}": text for name, text in GUESSED_LOGINS[1].items()}
 MAVEN_PLUGIN = "<plugin>\n  <artifactId>quarkus-maven-plugin</artifactId>\n</plugin>"
+PLUGINS = f"<plugins>{MAVEN_PLUGIN}</plugins>"
+
+
+def pom(content):
+    return {"pom.xml": f'<project xmlns="http://maven.apache.org/POM/4.0.0">{content}</project>'}
 
 
 @pytest.mark.parametrize(
     "build_file",
     [
-        {"pom.xml": f"<project><!-- orders --><build><plugins>{MAVEN_PLUGIN}</plugins></build></project>"},
+        pom(f"<!-- orders --><build>{PLUGINS}</build>"),
+        {"pom.xml": f"<project><build>{PLUGINS}</build></project>"},
+        {"build.gradle.kts": "plugins { alias(libs.plugins.quarkus) }"},
         {"build.gradle": "plugins {\r\n    id 'java' // orders\r\n    id 'io.quarkus'\r\n}\r\n"},
         {"build.gradle.kts": 'plugins { id("io.quarkus") version "3.27.0" }'},
     ],
@@ -332,11 +339,18 @@ def test_project_that_is_built_with_quarkus_keeps_prod(run, build_file, caplog):
     "files",
     [
         PROJECT,
-        PROJECT | {"pom.xml": "<dependency><groupId>io.quarkus.qute</groupId></dependency>"},
-        PROJECT | {"pom.xml": f"<!--\n{MAVEN_PLUGIN}\n-->"},
+        PROJECT | pom(f"<dependencies>{MAVEN_PLUGIN.replace('plugin>', 'dependency>')}</dependencies>"),
+        PROJECT | pom(f"<build><!--{PLUGINS}--></build>"),
+        PROJECT | pom(f"<build><pluginManagement>{PLUGINS}</pluginManagement></build>"),
+        PROJECT | pom(f"<profiles><profile><build>{PLUGINS}</build></profile></profiles>"),
+        PROJECT | pom(f"<build>{PLUGINS}</build>".replace("\n<", "<configuration><skip>true</skip></configuration><")),
+        PROJECT | pom(f"<build>{PLUGINS}"),
+        PROJECT | {"pom.xml": '<?xml version="1.0" encoding="unheard-of"?><project/>'},
+        PROJECT | pom(f"<build>{PLUGINS}</build>") | {"build.gradle": "plugins { id 'org.springframework.boot' }"},
+        PROJECT | {"build.gradle.kts": 'plugins {\n  id("io.quarkus")\n    .apply(false)\n}'},
         PROJECT | {"build.gradle": "plugins {\n  // id 'io.quarkus'\n  /*\n  id 'io.quarkus'\n  */\n}"},
         PROJECT | {"build.gradle": "plugins {\n  id 'io.quarkus' version '3.27.0' apply false\n}"},
-        {f"jobs/of/{name}": text for name, text in GUESSED_LOGINS[1].items()} | {"pom.xml": MAVEN_PLUGIN},
+        {f"jobs/of/{name}": text for name, text in GUESSED_LOGINS[1].items()} | pom(f"<build>{PLUGINS}</build>"),
     ],
 )
 def test_build_file_that_proves_nothing_leaves_the_profile_a_guess(run, files):
