@@ -238,10 +238,10 @@ class BrokerVerifier:
         self._at_once = IN_FLIGHT_MAX
 
     def use_principal_of(self, other: "BrokerVerifier") -> None:
-        """Makes this verifier send its checks as the principal with which ``other`` got answers from another broker.
+        """Makes this verifier send its checks as the same principal as ``other``, which has asked another broker.
 
-        That is the sidecar's own principal, or the client's if the sidecar's was denied. Without this call, each broker
-        would deny the sidecar's principal again, and log that denial. Call this before `ask`.
+        If that broker has denied the sidecar's own principal, ``other`` has changed to the client's principal. Without
+        this call, each broker would deny the sidecar's principal again, and log that denial. Call this before `ask`.
         """
         self._as_client = other._as_client
 
