@@ -104,7 +104,8 @@ class BrokerLists:
         self._newest = max(self._newest, position)
 
     def record_removal(self, position: Offset) -> None:
-        """Records that brokers were removed because a list with the offset ``position`` omits them.
+        """Records that the sidecar has forgotten some brokers, because they are missing in a list of the cluster's
+        brokers. ``position`` is the metadata offset of that list.
 
         A stale list can omit a broker that has just restarted. So a write above ``position`` needs a new list.
         """

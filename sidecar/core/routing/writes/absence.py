@@ -108,7 +108,7 @@ class AbsenceLookup(DelayedOperation):
         self.end()
 
     def end(self) -> None:
-        """Stops asking the brokers, and keeps the answers that have arrived."""
+        """Stops asking the brokers whether they lack the write's objects. The answers so far are kept."""
         if self.is_waiting:
             self._requests.purgatory.remove(self)
         self._asking.clear()

@@ -238,7 +238,7 @@ class BrokerVerifier:
         self._at_once = IN_FLIGHT_MAX
 
     def use_principal_of(self, other: "BrokerVerifier") -> None:
-        """Makes this verifier send its checks as the same principal as ``other``, which has asked another broker.
+        """Copies the choice of Kafka principal from ``other``, which has sent the same requests to another broker.
 
         If that broker has denied the sidecar's own principal, ``other`` has changed to the client's principal. Without
         this call, each broker would deny the sidecar's principal again, and log that denial. Call this before `ask`.

@@ -156,14 +156,18 @@ class BulkJobDetector:
         return series
 
     def record_held_read(self, exchange: Exchange) -> None:
-        """Records that a read has to wait for a write of its session."""
+        """Records that a client's metadata read waits until a broker has an earlier write.
+
+        This shows `waits_for_checks` that the client reads between its writes.
+        """
         if (series := self._series_of(exchange)) is not None:
             series.read_ms = self._turn.now_ms
 
     def waits_for_checks(self, job: WriteSeries | None) -> bool:
-        """Returns whether a client is likely to wait for the checks of its writes. Pass the result of `job_of`.
+        """Returns whether a client is likely to wait while the sidecar asks the brokers whether they have its write.
 
-        A bulk job waits only if it reads between its writes, because a read waits until a new ACL is applied.
+        ``job`` is the client's bulk job, or None if it runs none. A bulk job waits only if it reads between its writes,
+        because a read waits until a new ACL is applied.
         """
         return job is None or self._turn.now_ms <= job.read_ms + GAP_MS
 
