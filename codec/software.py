@@ -1,7 +1,7 @@
 """Identifies a client's library by the software name in its ApiVersions request (KIP-511).
 
 A client can send any name. So the name is used only to work around the behaviour of a library, for example to choose
-when a connection ends, and whether with an error, a close or a reset.
+when a connection ends, or when a held response would make the client's other calls fail.
 """
 
 from enum import Enum
@@ -24,11 +24,12 @@ class Software(Enum):
     FRANZ_GO = "kgo"
     SARAMA = "sarama"
     KAFKA_PYTHON = "kafka-python"
+    JAVA = "apache-kafka-java"
     OTHER = "other"
     """Any other name."""
 
 
-_NAMED: Final = {each.value: each for each in (Software.FRANZ_GO, Software.SARAMA, Software.KAFKA_PYTHON)}
+_NAMED: Final = {each.value: each for each in Software if each not in (Software.UNNAMED, Software.OTHER)}
 
 
 def software_of(payload: bytes) -> Software:

@@ -254,7 +254,7 @@ groups:
         # A single write with the cause `late` fires the alert, unless the late broker was just stopping or starting.
         # The alert continues until the sidecar waits for that broker again. The other causes also occur during a short
         # pause or an election. So they fire the alert only if they occur in half of the last ten minutes, and no node
-        # is restarting.
+        # is restarting. The cause `client_limit` says nothing about a broker.
         expr: >-
           (sum by (job, instance, node_id) (tidegate_write_barrier_given_up_total{cause="late"}
           and on (job, instance) instance:tidegate_uptime:seconds < 300
@@ -262,7 +262,8 @@ groups:
           or tidegate_broker_given_up * tidegate_broker_up)
           unless on (job, instance, node_id) instance_node:tidegate_broker_restart:changes10m > 0) > 0
           or count_over_time(
-          (sum by (job, instance, node_id) (increase(tidegate_write_barrier_given_up_total[2m])) > 0)[10m:1m]) > 4
+          (sum by (job, instance, node_id) (increase(tidegate_write_barrier_given_up_total{cause!="client_limit"}[2m]))
+          > 0)[10m:1m]) > 4
           unless on (job, instance) instance:tidegate_cluster_nodes:changes10m > 0
         labels: {severity: warning}
         annotations:

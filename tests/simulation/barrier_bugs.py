@@ -73,7 +73,8 @@ def _not_counted(patch):
 
 @bug("own", "the response to a write is not held at all", Kind.LAG, EVERYWHERE)
 def _not_held(patch):
-    patch.setattr(WriteBarrier, "_wants_on_use", lambda self, exchange: True)
+    patch.setattr(WriteBarrier, "_may_return_at_once", lambda self, exchange: self.pending.is_supported)
+    patch.setattr(HeldWrite, "_report", lambda self, node_ids, cause: None)
 
 
 @bug("own", "a held response to a write is lost with its broker", Kind.RESTARTS, "no_response_to_a_write_is_lost")

@@ -37,6 +37,7 @@ from tests.support.line_program import line_program
 from tests.support.raw_client import PlainLogin, RawConnection
 from tests.support.steady_work import JAVA
 
+AS_JAVA = {"client.software.name": "apache-kafka-java"}
 TIMEOUT_S = 60
 AT_ONCE = 10
 ANY_PARTITION = -1
@@ -50,6 +51,7 @@ class Access:
 
     Attributes:
         writer: the client id of all admin clients, whose writes are then one series; None: each has its own.
+        poses_as_java: librdkafka's admin clients have the software name of Java, whose bulk jobs are not held.
         partitions: of each topic. Several partitions have two replicas each; the late broker leads every other one.
         group_protocol: of the consumers that subscribe.
     """
@@ -59,6 +61,7 @@ class Access:
     writer: str | None = None
     partitions: int = 1
     group_protocol: str = "classic"
+    poses_as_java: bool = False
 
     def writer_id(self):
         return self.writer or f"admin-{next(_WRITERS)}"
@@ -79,7 +82,8 @@ class Access:
         return self.client() if self.partitions == 1 else {**self.client(), "acks": 1}
 
     def admin(self):
-        return AdminClient({**self.client(node_id=min(self.nodes)), "client.id": self.writer_id()})
+        software = AS_JAVA if self.poses_as_java else {}
+        return AdminClient({**self.client(node_id=min(self.nodes)), "client.id": self.writer_id(), **software})
 
     def topic(self, name, config=None):
         return NewTopic(name, self.partitions, replica_assignment=self.assignment(), config=config or {})

@@ -19,8 +19,8 @@ from tests.support.workload.spread import login_settings
 ROUNDS = int(os.environ.get("TIDEGATE_ROUNDS") or (50 if os.environ.get("TIDEGATE_NIGHTLY") else 2))
 LAG_MS = 600
 ALONE, AUTO, ON_USE = "alone", "auto", "on_use"
-_WRITE_INTERVAL_S = 2.0
-"""Well within the five seconds that end a series."""
+_WRITE_INTERVAL_S = 0.3
+"""Well within the pause of one second that ends the bulk job of Java's admin client."""
 
 
 @contextmanager
@@ -42,7 +42,8 @@ def sidecar_with(mode, kafka, folder, topic):
     With `AUTO`, the admin clients of that access belong to a series whose writes are no longer held.
     """
     with sidecar_of_alice(kafka, folder, {"write_barrier": ON_USE} if mode == ON_USE else {}) as sidecar:
-        at = Access(sidecar.nodes, kafka.lagging_broker, writer=None if mode == ALONE else "bulk-job")
+        writer = None if mode == ALONE else "bulk-job"
+        at = Access(sidecar.nodes, kafka.lagging_broker, writer=writer, poses_as_java=mode == AUTO)
         kafka.lag(LAG_MS)
         if mode != ALONE:
             topic = _write_until_not_held(kafka, sidecar, at, topic)
@@ -54,22 +55,25 @@ def _write_until_not_held(kafka, sidecar, at, prefix):
     """Creates topics until one is acknowledged while the late broker lacks it and was not given up; returns it."""
     admin, metrics, end_s = at.admin(), SidecarAdmin(sidecar.admin), time.monotonic() + TIMEOUT_S
     for topic in (f"{prefix}-series-{number}" for number in count()):
-        given_up = metrics.metric("tidegate_write_barrier_given_up_total")
+        given_up = metrics.metric("tidegate_write_barrier_given_up_total", cause="late")
         admin.create_topics([at.topic(topic)])[topic].result(TIMEOUT_S)
         is_missing = raw_topics.partition(kafka.brokers[at.late], topic) is None
-        if is_missing and metrics.metric("tidegate_write_barrier_given_up_total") == given_up:
+        if is_missing and metrics.metric("tidegate_write_barrier_given_up_total", cause="late") == given_up:
             break
         assert time.monotonic() < end_s, f"the writes of a series are still held\n{sidecar.log_tail()}"
     return topic
 
 
 def write_until_bulk(sidecar, write):
-    """Calls `write` with one number after the other, until the barrier no longer holds it."""
+    """Calls `write` with one number after the other, until the barrier no longer holds it.
+
+    The writer must have the software name of Java.
+    """
     metrics, end_s = SidecarAdmin(sidecar.admin), time.monotonic() + TIMEOUT_S
     for number in count():
-        held = metrics.holds(why="write barrier")
+        early = metrics.metric("tidegate_write_barrier_given_up_total", cause="client_limit")
         write(number)
-        if metrics.holds(why="write barrier") == held:
+        if metrics.metric("tidegate_write_barrier_given_up_total", cause="client_limit") > early:
             return
         assert time.monotonic() < end_s, f"the writes of a series are still held\n{sidecar.log_tail()}"
 

@@ -178,6 +178,7 @@ async def _serve(start: Start, parent: socket.socket) -> str | None:
     app, running = starting.result()
     # The reason is taken now, because the cluster may have stopped by the end.
     no_login = why_no_login(app)
+    app.driver.core.gate.barrier.bulk_jobs.wraps_command = True
     config = app.config
     if "logging" in config.model_fields_set:
         logs.configure(config.logging.level, config.logging.format, sys.stderr)

@@ -104,8 +104,7 @@ async def _start(stack: contextlib.AsyncExitStack, ports: range, report: Callabl
         embedded(controllers=CONTROLLERS, brokers=BROKERS), admin=(LOOPBACK, backend_admin), refuses_missing_topics=True
     )
     backend = await stack.enter_async_context(Backend(cluster))
-    # The workers write continuously, so `write_barrier: auto` would treat them as a bulk job after ten seconds.
-    main = _sidecar_config(backend, main_ports, write_barrier="effective")
+    main = _sidecar_config(backend, main_ports, write_barrier="auto")
     admin = str(main.admin.bind)
     await _start_sidecar(stack, main, {"/demo": lambda: report(admin)})
     await _start_sidecar(stack, _sidecar_config(backend, routing_ports, write_barrier="none"), {})

@@ -108,10 +108,9 @@ class Pace:
         """Sets the pause before the next write through the sidecar. `duration_s` is the time that the previous write
         through the sidecar took. A slower write causes a longer pause.
 
-        Without the pause, the sidecar could treat the run as a bulk job, and stop holding the responses. That would
-        hide the cost of the writes. A series of writes becomes a bulk job when it has waited for ten seconds in all,
-        and for more than half of its time. With `_REST_FACTOR`, only a write of over 3.3 s can fulfil both conditions,
-        and the pause after that write is long enough to end the series.
+        Without the pause, the sidecar would warn of a bulk job. A series of writes becomes a bulk job when it has
+        waited for ten seconds in all, and for more than half of its time. With `_REST_FACTOR`, only a write of over
+        3.3 s can fulfil both conditions, and the pause after that write is long enough to end the series.
         """
         self._next_sidecar_write_s = time.monotonic() + min(_REST_FACTOR * duration_s, _REST_S_MAX)
 

@@ -359,9 +359,9 @@ class SidecarCollector(Collector):
         yield _counter(
             "bulk_jobs",
             "Bulk jobs that the sidecar has detected. A bulk job is a series of metadata writes that has waited for "
-            "about ten seconds in total. By default, its further writes return without waiting for the brokers.",
+            "about ten seconds in total.",
             {},
-            {(): self._core.gate.barrier.bulk_jobs},
+            {(): self._core.gate.barrier.bulk_jobs.count},
         )
         yield _counter(
             "write_barrier_given_up",

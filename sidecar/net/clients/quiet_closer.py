@@ -190,7 +190,7 @@ class QuietCloser:
 
 
 def _quiet_s(client: ClientHandle) -> float:
-    return KAFKA_PYTHON_QUIET_S if client.software is Software.KAFKA_PYTHON else QUIET_S
+    return KAFKA_PYTHON_QUIET_S if client.connection.software is Software.KAFKA_PYTHON else QUIET_S
 
 
 def oldest_request_ms(client: ClientHandle) -> float:

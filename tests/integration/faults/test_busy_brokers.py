@@ -30,7 +30,7 @@ from confluent_kafka.admin import (
 from kio.schema.describe_cluster.v1 import DescribeClusterRequest, DescribeClusterResponse
 
 from tests.support import raw_topics
-from tests.support.change_then_use import AT_ONCE, TIMEOUT_S, Access, alter_offsets, failures, results
+from tests.support.change_then_use import AS_JAVA, AT_ONCE, TIMEOUT_S, Access, alter_offsets, failures, results
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.java import end_group
 from tests.support.line_program import line_program
@@ -251,7 +251,8 @@ def end_bulk_jobs(cluster, prefix, jobs):
 
     with ThreadPoolExecutor(jobs) as pool, ExitStack() as stack:
         runs = [stack.enter_context(under_run(cluster)) for _ in range(jobs)]
-        admins = [AdminClient({"bootstrap.servers": run.stdout.readline().strip(), "log_level": 0}) for run in runs]
+        addresses = [run.stdout.readline().strip() for run in runs]
+        admins = [AdminClient({"bootstrap.servers": address, "log_level": 0, **AS_JAVA}) for address in addresses]
         cluster.lag(LAG_MS)
         steps = count()
         while not all(map(is_lacking, create_one_each(next(steps)))):
@@ -259,7 +260,9 @@ def end_bulk_jobs(cluster, prefix, jobs):
         # The response to its present fetch stays under way, and cannot have the topics that follow it.
         cluster.pause_feed()
         fetched = cluster.head().offset
-        cluster.wait_until(lambda: cluster.head().offset > fetched + 1, "the log does not grow")
+        # The jobs go on meanwhile, because a pause would end them.
+        while cluster.head().offset <= fetched + 1:
+            create_one_each(next(steps))
         topics = create_one_each("last")
         admins.clear()
         for run in runs:

@@ -23,7 +23,7 @@ from tests.support.line_program import line_program
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.waiting import PATIENCE_S
-from tests.support.write_series import change_retention, write_until_bulk
+from tests.support.write_series import ON_USE, change_retention
 from tests.unit.sidecar.security.secured import secured, to_cluster
 
 pytestmark = pytest.mark.kafka
@@ -46,7 +46,7 @@ class Case(NamedTuple):
 
     Attributes:
         is_known: the sidecar has seen the topic before.
-        is_late: the topic's config has just been changed by a bulk job, and its leader is `LAG_MS` late.
+        is_late: the topic's config has just been changed with `on_use`, and its leader is `LAG_MS` late.
         times_out: the leader is suspended until the producer has timed out. The producer then flushes.
     """
 
@@ -134,12 +134,8 @@ def suspend_leader(kafka, routes, case, pool):
         kafka.resume(LEADER)
 
 
-def change_in_bulk_job(kafka, sidecar, route):
+def change_at_late_leader(kafka, route):
     admin = AdminClient(route.settings | {"log_level": 0})
-    # With the full lag, the sidecar would give the leader up during the job, and hold nothing afterwards.
-    kafka.lag(LAG_MS / 4)
-    write_until_bulk(sidecar, lambda number: change_retention(admin, route.topic, number))
-    kafka.wait_caught_up(effective=True)
     kafka.lag(LAG_MS)
     change_retention(admin, route.topic, SUCCESSOR)
 
@@ -159,10 +155,10 @@ def test_fares_as_directly(slow_kafka, library, tls, name, record_property):
     case = CASES[name]
     client_tls = {"security.protocol": "SSL", "ssl.ca.location": str(kafka.authority.ca_file)}
     direct = {"bootstrap.servers": kafka.bootstrap}
-    options = {}
+    options = {"settings": {"consistency": {"write_barrier": ON_USE}} if case.is_late else {}}
     if tls == "broker":
         direct = {"bootstrap.servers": kafka.tls_bootstrap, **client_tls}
-        options["settings"] = {"cluster": to_cluster(kafka.authority)}
+        options["settings"]["cluster"] = to_cluster(kafka.authority)
     elif tls == "listener":
         options["listener"] = secured(kafka.authority.sign("listener"))
     topics = [f"{route}-{library}-{tls}-{name}".replace(" ", "-") for route in ("direct", "sidecar")]
@@ -182,7 +178,7 @@ def test_fares_as_directly(slow_kafka, library, tls, name, record_property):
         for route in routes:
             route.do("describe" if case.is_known else "flush")
         if case.is_late:
-            change_in_bulk_job(kafka, sidecar, routes[1])
+            change_at_late_leader(kafka, routes[1])
         if case.times_out:
             suspend_leader(kafka, routes, case, pool)
         list(pool.map(lambda route: leave(route, case), routes))

@@ -2,7 +2,6 @@
 
 import asyncio
 import time
-import uuid
 from contextlib import AsyncExitStack, suppress
 
 import pytest
@@ -27,8 +26,7 @@ WRITES = 10
 
 
 async def write(address, request):
-    # Each write comes from another client, because the writes of one client would become a bulk job.
-    async with await RawConnection.open(address, client_id=str(uuid.uuid4())) as connection:
+    async with await RawConnection.open(address) as connection:
         response = await connection.ask(request.request, request.response_type)
     assert set(request.errors(response)) == {ErrorCode.none}
 

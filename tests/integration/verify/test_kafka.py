@@ -89,7 +89,6 @@ async def test_late_broker_behind_a_dead_tunnel(kafka):
 
 @pytest.mark.slow
 async def test_write_times_stay_level(kafka):
-    """The writes of a bulk job would return at once, although a broker is late."""
     kafka.lag(LAG_MS)
     with Gateway(kafka.brokers) as gateway:
         # A long run has few topics, and so the longest series of config changes.

@@ -1,5 +1,7 @@
 """Programs that go on for longer than it takes `auto` to find a bulk job, with default settings.
 
+The admin clients have the software name of Java, because the writes of other libraries are always held.
+
 A late write must be as safe as the first, and nothing may wait for a write that it does not use. What has waited is
 read from the sidecar's counters; how long jobs take is measured by `tests.benchmarks.bulk`.
 """
@@ -68,7 +70,7 @@ def sidecar(kafka, old_topic, mode, tmp_path):
 
 @pytest.fixture
 def at(kafka, sidecar):
-    return Access(sidecar.nodes, kafka.lagging_broker, writer=DEFAULT_CLIENT_ID)
+    return Access(sidecar.nodes, kafka.lagging_broker, writer=DEFAULT_CLIENT_ID, poses_as_java=True)
 
 
 @pytest.fixture
@@ -116,14 +118,15 @@ def test_running_producer_sends_to_each_topic_that_it_is_granted(kafka, at, coun
     admin, writes = at.admin(), 0
     # Without any ACL, everybody has access.
     results(admin.create_acls([may_write("carol", topic_name, ResourcePatternType.PREFIXED)]))
-    before = counters.holds(why="write barrier")
+    before = counters.holds(why="write barrier", outcome="proven")
     kafka.lag(500)
     with Producer(at.client("bob")) as producer:
         for name in suite(topic_name):
             results(admin.create_acls([may_write("bob", create(admin, at, name))]))
             writes += 2
             assert send_record(producer, name, b"order") == 0
-    assert counters.holds(why="write barrier") - before == writes, "a program that uses its writes is no bulk job"
+    confirmed = counters.holds(why="write barrier", outcome="proven") - before
+    assert confirmed == writes, "a program that uses its writes is no bulk job"
 
 
 # With `auto`, the first round ends the bulk job. With `on_use`, the write of every round is acknowledged early.

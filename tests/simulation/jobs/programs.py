@@ -59,7 +59,7 @@ def provisioning(world, topics=60, *, reads_back=False, client_id="rdkafka"):
 
 
 def application(world):
-    """Ends a bulk job with a grant, and then starts a producer, whose connection has another topic first."""
+    """Ends a job with a grant, and then starts a producer, whose connection has another topic first."""
     admin, producer = world.client("rdkafka"), world.client("application")
     topics = [name for name in map("bulk-{}".format, range(20)) if leader_of(name) == NODE_IDS[-1]]
     yield 2000

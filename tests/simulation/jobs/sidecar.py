@@ -16,6 +16,7 @@ from tidegate.codec.compiled import encoder
 from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions, request_table
+from tidegate.codec.software import Software
 from tidegate.codec.use_requests import BEGINNINGS
 from tidegate.sidecar.core.cluster import actions as orders
 from tidegate.sidecar.core.cluster import events as news
@@ -24,7 +25,7 @@ from tidegate.sidecar.core.exchanges import actions, events
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.messages.named import named_by_use
 from tidegate.sidecar.core.messages.requests import read_request
-from tidegate.sidecar.core.sessions.apis import COORDINATED, PLAIN, RECORDS, TRAITS, Kind, SessionEffect
+from tidegate.sidecar.core.sessions.apis import COORDINATED, DATA, PLAIN, RECORDS, TRAITS, Kind, SessionEffect
 from tidegate.sidecar.core.sessions.session import session_name
 
 LATENCY_MS = 1.0
@@ -39,6 +40,7 @@ class Call:
     Attributes:
         names: what it uses; a broker has to act upon the acknowledged changes of these.
         skipped: the brokers that the sidecar has counted as not awaited by the response to a write.
+        cause: why it has not awaited them.
         owed: the highest offset of such a change when the client's program made the call.
     """
 
@@ -52,6 +54,7 @@ class Call:
     response: dict | None = None
     written: tuple | None = None
     skipped: tuple = ()
+    cause: str = ""
 
 
 @dataclass(eq=False)
@@ -68,7 +71,8 @@ class Sidecar:
     """
     Attributes:
         acknowledged: the offset of the latest acknowledged change, by what it names.
-        holds: by client id, API key and outcome.
+        holds: by client id, API key and outcome, without the writes that have returned early for the client's sake.
+        software: the library of the clients that connect from now on.
         looks: by client id, the produce and fetch requests that were read for their names.
     """
 
@@ -77,6 +81,7 @@ class Sidecar:
         self.acknowledged = defaultdict(int)
         self.holds, self.looks, self.given_up = Counter(), Counter(), Counter()
         self.log = []
+        self.software = Software.JAVA
         self._scope = scope
         self._holds_writes = holds_writes
         self._links = {}
@@ -135,9 +140,13 @@ class Sidecar:
             case actions.ResumeClient(connection):
                 self.clock.after(0, self._forward, self._links[connection].call)
             case actions.Released(exchange, _, outcome):
-                self.holds[self._links[exchange.connection].client_id, exchange.request.api_key, outcome] += 1
+                link = self._links[exchange.connection]
+                if link.call.cause != "client_limit":
+                    self.holds[link.client_id, exchange.request.api_key, outcome] += 1
             case actions.GaveUp(exchange, node_ids, cause):
-                self._links[exchange.connection].call.skipped += node_ids
+                call = self._links[exchange.connection].call
+                call.skipped += node_ids
+                call.cause = cause
                 self.given_up[cause] += 1
             case actions.Refuse() | actions.CloseClient():
                 raise Violation("no_call_fails", str(action))
@@ -158,6 +167,8 @@ class Sidecar:
     def connect(self, node_id, client_id, *, is_pinned):
         connection = self.core.open_client(node_id, None if is_pinned else OWN)
         connection.session_name = session_name(self._scope, connection.connection_id, client_id)
+        connection.software = self.software
+        connection.java_client_id = client_id if self.software is Software.JAVA else None
         self._links[connection] = link = Link(connection, client_id)
         self.handle(events.UpstreamOpened(connection, self._next_channel()))
         return link
@@ -165,6 +176,8 @@ class Sidecar:
     def call(self, call):
         link, api_key, uses = call.link, call.api_key, self.core.gate.uses
         link.call = call
+        if api_key not in DATA:
+            self.core.gate.barrier.java_queues.request_arrived(link.connection, self.clock.now_ms)
         if api_key not in link.relayed and uses.watches(link.connection, api_key):
             self.looks[link.client_id] += api_key in RECORDS
             use = uses.record_use(link.connection, api_key, named_by_use(_payload(call)))
@@ -246,6 +259,7 @@ class Sidecar:
 
     def _deliver(self, link):
         call, link.call = link.call, None
+        self.core.gate.barrier.java_queues.response_sent(link.connection, self.clock.now_ms)
         if call.written is not None:
             name, offset = call.written
             self.acknowledged[name] = max(self.acknowledged[name], offset)
@@ -257,7 +271,7 @@ class Sidecar:
         return any("acknowledged at once" in line for line in self.log)
 
     def _live_brokers_have_the_write(self, call, offset):
-        if self._holds_writes and not self.has_reported_bulk_job:
+        if self._holds_writes:
             for node_id, broker in self.kafka.brokers.items():
                 if broker.visible < offset and node_id not in call.skipped:
                     raise Violation("live_brokers_have_the_write", f"broker {node_id} lacks {call.written}")

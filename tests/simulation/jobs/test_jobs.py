@@ -10,10 +10,12 @@ from tests.simulation.jobs.programs import CASES, NEIGHBOUR
 from tests.simulation.jobs.world import LAGS_MS, World
 from tests.simulation.trace import Violation
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.software import Software
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.names import Names, Use
 from tidegate.sidecar.core.routing.writes import coordinator_waits, pending_writes, use_table, uses, write_barrier
 from tidegate.sidecar.core.routing.writes.bulk_jobs import _Countdown
+from tidegate.sidecar.core.routing.writes.client_limits import JavaQueues
 from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWaits
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions import bounds
@@ -40,7 +42,8 @@ def is_bulk(world):
 
 def nothing_is_given_up(world):
     unproven = {key: count for key, count in world.sidecar.holds.items() if key[2] is not Outcome.PROVEN}
-    require("a_suite_meets_no_give_up", not (unproven or world.sidecar.given_up), (unproven, world.sidecar.given_up))
+    causes = world.sidecar.given_up.keys() - {"client_limit"}
+    require("a_suite_meets_no_give_up", not (unproven or causes), (unproven, causes))
 
 
 def neighbours_did_not_wait(world):
@@ -121,8 +124,15 @@ def a_producer_that_starts_during_a_bulk_job(seed):
     require("records_are_seldom_read", world.sidecar.looks.total() <= looks_max, world.sidecar.looks)
 
 
-def an_application_after_provisioning(seed):
+def a_long_job_of_another_library(seed):
     world = World(seed)
+    world.sidecar.software = Software.OTHER
+    world.run(programs.provisioning(world, 30))
+    require("only_java_loses_the_barrier", not world.sidecar.given_up, world.sidecar.given_up)
+
+
+def an_application_after_provisioning(seed):
+    world = World(seed, write_barrier="on_use")
     world.run(programs.provisioning(world, 30))
     world.run(programs.application(world))
     nothing_is_given_up(world)
@@ -185,6 +195,7 @@ JOBS = (
     provisioning,
     retuning,
     a_producer_that_starts_during_a_bulk_job,
+    a_long_job_of_another_library,
     an_application_after_provisioning,
     reading_back,
     a_queue,
@@ -221,12 +232,19 @@ def _as_if_running(self, connection, request, use):
 
 
 MUTATIONS = {
-    "a write is pending outside a bulk job": (
-        write_barrier.WriteBarrier,
-        "_wants_on_use",
-        lambda *_: True,
-        a_suite,
+    "a write of a bulk job is not counted": (
+        write_barrier.HeldWrite,
+        "_report",
+        lambda *_: None,
+        provisioning,
         "live_brokers_have_the_write",
+    ),
+    "every library has a queue": (
+        JavaQueues,
+        "has_queue",
+        lambda self, write: self._detector.job_of(write) is not None,
+        a_long_job_of_another_library,
+        "only_java_loses_the_barrier",
     ),
     "an auto-created topic is no write": (
         LeaderWaits,

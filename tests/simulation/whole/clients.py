@@ -249,7 +249,7 @@ class Client:
 
 
 async def write(world, dice, name, route, pause_s):
-    """Runs short programs, each with its own client id: longer ones would become bulk jobs."""
+    """Runs short programs, each with its own client id."""
     for number in itertools.count():
         topic = f"{name}-{number}"
         second = Register(dice.choice(("topic", "topic", "config", "acl")), topic)

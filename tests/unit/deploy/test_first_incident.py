@@ -161,6 +161,11 @@ def test_pauses_fire_nothing(new_sidecar, expect):
     expect(EVER_FIRED, 40, {}, with_changes(new_sidecar, (UNPROVEN, counts), (STALLED_WRITES, counts), waits, lag))
 
 
+def test_long_job_of_java_fires_nothing(new_sidecar, expect):
+    early = ('tidegate_write_barrier_given_up_total.*"client_limit"', "0+100x40")
+    expect(EVER_FIRED, 40, {}, with_changes(new_sidecar, early))
+
+
 @pytest.mark.parametrize("down", ["0 0 0", "stale _ _"], ids=["Kafka 4", "Kafka 3.9"])
 def test_slow_rolling_restart_fires_nothing(down, new_sidecar, expect):
     """Each broker is away for three minutes, and clients are stalled in every minute."""

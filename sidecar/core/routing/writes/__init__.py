@@ -1,9 +1,9 @@
 """Makes sure that clients can use a metadata change, such as a new topic, as soon as the write has returned.
 
 The controller commits a write, and each broker applies the write later. Some client has to wait for the brokers.
-Normally the writer waits. During a bulk job, the first client that depends on the change waits instead. This describes
-``write_barrier: auto``, the default. With ``on_use``, the writer normally does not wait. Two modules store the facts
-that decide who waits:
+With ``write_barrier: auto``, the default, the writer waits, unless that would make its other calls fail
+(`client_limits`). In that case, and with ``on_use``, the first client that depends on the change waits instead. Two
+modules store the facts that decide who waits:
 
     `write`       which topics and other resources a write changes, and which brokers are known to have the write
     `use_table`   when each client first used a topic, group, transactional id or user
@@ -24,15 +24,15 @@ While a write is *held*, the writer waits. While it is *pending*, the requests t
 
 In this example, broker 3 applies each change a second late:
 
-1. A script creates topics one by one. The barrier holds each response until broker 3 has the topic.
+1. Java's admin client creates topics one by one. The barrier holds each response until broker 3 has the topic.
 2. After ten seconds, `bulk_jobs` reports a bulk job. The response for the topic "orders" is sent at once, and the write
    becomes pending. The next DescribeQuorum finds the head of the metadata log at 41, which becomes the write's offset.
 3. A consumer commits offsets of "payments" at broker 3. No pending write changes that topic, so the commit is
    forwarded.
 4. The consumer commits offsets of "orders". The use table says that the consumer has not used this topic before, so the
    commit waits.
-5. Broker 3 reaches offset 41, and passes the check for "orders". The commit is forwarded. A script does not count as a
-   bulk job if clients use its changes, so the response to the script's next write is held again.
+5. Broker 3 reaches offset 41, and passes the check for "orders". The commit is forwarded. A series does not count as a
+   bulk job if clients use its changes, so the response to the admin client's next write is held again.
 
 The other modules handle special cases:
 

@@ -7,7 +7,7 @@ Writers are identified by their client id, because a client spreads its writes o
 tracks only times. `use_table` tracks which resources were written and used.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Final
 
@@ -94,6 +94,8 @@ class WriteSeries:
         released_ms: the time at which the response to the latest write was sent.
         read_ms: the latest time at which a read of this client had to wait for a write.
         is_reported: the series has been logged and counted as a bulk job.
+        waiting_connections, responded_ms: the ids of the client's connections that wait for a response, and the time of
+            the latest response. Only `JavaQueues` uses them.
     """
 
     since_ms: float
@@ -103,16 +105,15 @@ class WriteSeries:
     countdown: _Countdown = _Countdown()
     is_bulk: bool = False
     is_reported: bool = False
+    waiting_connections: set[int] = field(default_factory=set)
+    responded_ms: float = -inf
 
     def is_active_at(self, at_ms: float) -> bool:
         """Returns whether a write that arrives at ``at_ms`` would still belong to this series."""
         return at_ms <= self.released_ms + GAP_MS
 
     def reset_timer(self, now_ms: float) -> None:
-        """Sets the total waiting time back to zero, so that the series no longer counts as a bulk job.
-
-        With ``write_barrier: auto``, the responses to the client's writes are then held again.
-        """
+        """Sets the total waiting time back to zero, so that the series no longer counts as a bulk job."""
         self.is_reported &= not self.is_bulk
         self.since_ms = now_ms
         self.waited_ms = 0.0
@@ -166,8 +167,8 @@ class BulkJobDetector:
     def waits_for_checks(self, job: WriteSeries | None) -> bool:
         """Returns whether a client is likely to wait while the sidecar asks the brokers whether they have its write.
 
-        ``job`` is the client's bulk job, or None if it runs none. A bulk job waits only if it reads between its writes,
-        because a read waits until a new ACL is applied.
+        ``job`` is the client's bulk job if the write will not be held, and otherwise None. Such a job waits only if it
+        reads between its writes, because a read waits until a new ACL is applied.
         """
         return job is None or self._turn.now_ms <= job.read_ms + GAP_MS
 
@@ -185,6 +186,10 @@ class BulkJobDetector:
         series = self._series_of(exchange)
         return series is not None and exchange.request.timeout_ms > 0 and series.countdown.after(exchange).runs_out
 
+    def latest_series(self, client_id: str) -> WriteSeries | None:
+        """Returns the latest `WriteSeries` of a client id, which may have ended. Returns None if none is remembered."""
+        return self._series.get(client_id)
+
     def _series_of(self, exchange: Exchange) -> WriteSeries | None:
-        series = self._series.get(exchange.request.client_id)
+        series = self.latest_series(exchange.request.client_id)
         return series if series is not None and series.is_active_at(exchange.arrived_ms) else None

@@ -171,7 +171,7 @@ class Responses:
             return False
         client.relay.respond_early(ready)
         driver.core.fast_path.delivered(route, exchange, now_ms, state)
-        driver.timings.forwarded(exchange, now_ms)
+        driver.response_forwarded(exchange, now_ms)
         if state is not None:
             self._count_state(exchange, payload, state)
         if driver.audit is not None:
@@ -188,7 +188,7 @@ class Responses:
         elif not (request.response_is_opaque or is_unchanged(payload, request)):
             return None
         connection.forwarded(exchange)
-        self._driver.timings.forwarded(exchange, now_ms)
+        self._driver.response_forwarded(exchange, now_ms)
         return payload
 
     def is_gone(self, exchange: Exchange) -> bool:

@@ -142,7 +142,7 @@ async def test_only_franz_go_is_reset_if_it_was_accepted_in_vain(software, is_re
         driver = sidecar.app.driver
 
         async def fails(node_id):
-            await until(lambda: driver.clients[0].software.value)
+            await until(lambda: driver.clients[0].connection.software.value)
             raise OSError
 
         driver.endpoint = fails

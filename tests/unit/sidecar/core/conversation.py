@@ -12,6 +12,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
+from tidegate.codec.software import Software
 from tidegate.sidecar.core.cluster.actions import (
     CheckProbe,
     CloseChannel,
@@ -134,6 +135,7 @@ class Conversation:
         lists_at_once: brokers respond to `ListBrokers` at once, with the brokers that the core knows.
         list_requests: the requests that are unanswered otherwise.
         fast: reads and their responses take the fast path where they can.
+        software: the library of the clients that connect from now on.
     """
 
     def __init__(
@@ -149,6 +151,7 @@ class Conversation:
     ) -> None:
         self.carries_state = carries_state
         self.fast = fast
+        self.software = Software.UNNAMED
         self.now_ms = 1000.0
         settings = settings or GateSettings(level=level)
         self.core = Sidecar(settings, probe_settings=probe_settings, sessions_max=sessions_max)
@@ -319,6 +322,7 @@ class Conversation:
         connection = self.core.open_client(None if node_id is None else NodeId(node_id), identity)
         assert connection is not None
         connection.session_name = session
+        connection.software = self.software
         if connected:
             self.open_upstream(connection)
         return connection

@@ -15,6 +15,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.codec.registry import known_versions
+from tidegate.codec.software import Software
 from tidegate.sidecar.core.cluster.actions import CloseChannel, ListBrokers, LogMessage, OpenChannel, Probe, ProbeHead
 from tidegate.sidecar.core.cluster.events import ProbeOpened
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
@@ -110,6 +111,10 @@ class Replay:
     @sentence(r"given (\w+): (\w+)")
     def _set(self, key, value):
         self._settings[key] = value
+
+    @sentence(r"given (\w) is Java's admin client")
+    def _be_java(self, name):
+        self._clients[name].software = Software.JAVA
 
     @sentence(r"given (\d+) brokers( with KIP-1243)? at offset (\d+), and (client .*)")
     def _start(self, count, has_kip, offset, clients):

@@ -17,6 +17,7 @@ from tests.unit.sidecar.core.routing.writes.steps import (
 )
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.software import Software
 from tidegate.sidecar.core.cluster.actions import ListBrokers
 from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin
 from tidegate.sidecar.core.cluster.events import LoginRefused, ProbeDelayed
@@ -225,8 +226,9 @@ def test_no_lookup_is_sent_to_a_throttled_broker():
     assert {each.node_id for each in asked_while_on_its_way(talk)} == {1}
 
 
-def in_bulk_job():
-    talk = patient(Barrier.AUTO, wait_timeout_ms=2 * BULK_MS)
+def in_bulk_job(barrier=Barrier.AUTO, software=Software.JAVA):
+    talk = patient(barrier, wait_timeout_ms=2 * BULK_MS)
+    talk.software = software
     writes(talk, talk.client(1), "first")
     talk.head(quorum(12))
     talk.wait(BULK_MS)
@@ -236,11 +238,17 @@ def in_bulk_job():
     return talk
 
 
-def test_no_lookup_is_sent_during_a_bulk_job():
+def test_no_lookup_is_sent_for_a_write_that_will_not_be_held():
     talk = in_bulk_job()
     for _ in range(3):
         assert asked_while_on_its_way(talk) == []
         talk.write(talk.client(1), ACLS, *ACL)
+
+
+@pytest.mark.parametrize(("barrier", "software"), [(Barrier.AUTO, Software.OTHER), (Barrier.EFFECTIVE, Software.JAVA)])
+def test_a_held_write_of_a_bulk_job_gets_lookups(barrier, software):
+    talk = in_bulk_job(barrier, software)
+    assert sorted(each.node_id for each in asked_while_on_its_way(talk)) == [1, 2]
 
 
 def test_a_bulk_job_that_reads_between_its_writes_gets_lookups():
