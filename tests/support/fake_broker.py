@@ -30,7 +30,7 @@ from tidegate.codec.frames import FrameReader, frame
 from tidegate.codec.headers import ResponseHeader, encode_response_header, read_request_header
 from tidegate.codec.registry import known_versions
 
-FRAME_BYTES_MAX = 1 << 20
+FRAME_BYTES_MAX = 1 << 22
 READ_BYTES = 65536
 NOW_MS = 1_000_000
 

@@ -46,6 +46,8 @@ class Request:
         is_data: only producers and consumers send this request (`sidecar.core.sessions.apis.DATA`).
         payload: the frame without its size prefix. Its correlation id is arbitrary. It is empty for a plain
             request, except for FindCoordinator.
+        is_streamed: this is a write that is too large to buffer, so ``payload`` has only its first bytes. The relay
+            forwards the write as it arrives.
         state: the ConsistencyState that the client itself has put into the header.
         client_id: the client id of a gated request, for reports. A long client id is truncated.
         timeout_ms: the timeout field of a write. A value of 0 or less says nothing about how long the client waits.
@@ -70,6 +72,7 @@ class Request:
     response_is_opaque: bool = False
     is_data: bool = False
     payload: bytes = b""
+    is_streamed: bool = False
     state: ConsistencyState | None = None
     client_id: str = ""
     timeout_ms: int = 0

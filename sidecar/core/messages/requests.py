@@ -15,6 +15,7 @@ from tidegate.codec.compiled import decoder
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.fields import fields_of
 from tidegate.codec.headers import client_id_of, peek_request, request_body_offset, request_state, stamp_request
+from tidegate.codec.outer_fields import outer_fields
 from tidegate.codec.pausing import Pace, Pausing, finish
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table
@@ -63,7 +64,25 @@ def _shared_read(payload: bytes) -> Request:
     return finish(_read_request(payload))
 
 
-def _read_request(payload: bytes) -> Pausing[Request]:
+def streamed_write(beginning: bytes) -> Request:
+    """Returns the `Request` for a write that is too large to buffer, from its first bytes.
+
+    The write counts as a write to every resource. Call `read_end` when its last bytes have arrived.
+    """
+    request = _read_header(beginning)
+    request.is_streamed = True
+    if request.api_key in _ALTER_CONFIGS:
+        request.session_effect = SessionEffect.HEAD_EFFECTIVE
+        request.altered_brokers = frozenset({""})
+    return request
+
+
+def read_end(request: Request, end: bytes) -> None:
+    """Sets the timeout and ``validate_only`` of a `streamed_write`. ``end`` is the last bytes of its request."""
+    _set_outer_fields(request, outer_fields(request.payload, end))
+
+
+def _read_header(payload: bytes) -> Request:
     api_key, api_version, _ = peek_request(payload)
     traits = TRAITS[api_key]
     request = Request(
@@ -79,10 +98,15 @@ def _read_request(payload: bytes) -> Pausing[Request]:
     )
     with suppress(CodecError):
         request.client_id = (client_id_of(payload) or "")[:CLIENT_ID_CHARS_MAX]
-    if traits.kind is Kind.READ:
-        yield from _read_metadata(request) if api_key == ApiKey.METADATA else _read_body(request)
+    return request
+
+
+def _read_request(payload: bytes) -> Pausing[Request]:
+    request = _read_header(payload)
+    if request.kind is Kind.READ:
+        yield from _read_metadata(request) if request.api_key == ApiKey.METADATA else _read_body(request)
         request.state = request_state(payload)
-    elif traits.session_effect is not SessionEffect.NONE:
+    elif request.session_effect is not SessionEffect.NONE:
         with suppress(CodecError):
             yield from _read_write(request)
     return request
@@ -168,6 +192,10 @@ def _read_write(request: Request) -> Pausing[None]:
     body, _ = yield from read_piecewise(payload, request_body_offset(payload), table, request.api_version, see)
     request.names = names.result()
     request.altered_brokers = frozenset(altered_brokers)
+    _set_outer_fields(request, body)
+
+
+def _set_outer_fields(request: Request, body: dict[str, Any]) -> None:
     request.timeout_ms = body.get("timeout_ms", 0)
     request.validate_only = body.get("validate_only", False)
 

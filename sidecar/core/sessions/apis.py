@@ -278,6 +278,12 @@ _NO_USES: Final = frozenset(
 )
 
 
+def is_metadata_write(api_key: int) -> bool:
+    """Returns whether requests of this API change metadata. A login does not, although it is ordered like a write."""
+    traits = TRAITS.get(api_key, PLAIN)
+    return traits.kind is Kind.WRITE and traits.session_effect is not SessionEffect.NONE
+
+
 def is_change(api_key: int) -> bool:
     """Returns whether a delayed request of this API can do harm, by repeating or undoing a change after the client has
     retried the request.

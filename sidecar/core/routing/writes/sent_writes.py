@@ -33,7 +33,8 @@ Checking a larger write would take as long as waiting for the next record of the
 
 def rule_of(request: Request) -> Rule | None:
     """Returns the `Rule` of a write that checks can confirm, or None if only offsets can confirm the write."""
-    return RULES.get(request.api_key) if len(request.payload) <= _CHECKED_REQUEST_BYTES_MAX else None
+    is_small = len(request.payload) <= _CHECKED_REQUEST_BYTES_MAX and not request.is_streamed
+    return RULES.get(request.api_key) if is_small else None
 
 
 class SentWrite:

@@ -133,7 +133,8 @@ async def test_no_write_escapes_the_log(tmp_path: Path) -> None:
             )
             await until(lambda: bool(broker.asked_for(ApiKey.CREATE_TOPICS)))
             await until(lambda: "User:alice" in path.read_text())
-            # A long request is forwarded unread too. This broker closes the connection, or resets it.
+            # A long request is recorded from its first bytes.
+            broker.handlers[ApiKey.CREATE_TOPICS] = hang_up
             writer.write(framed(ApiKey.CREATE_TOPICS, 7, topics, padding=GATED_BYTES_MAX))
             with contextlib.suppress(ConnectionError):
                 await reader.read()

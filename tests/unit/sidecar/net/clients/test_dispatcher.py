@@ -1,5 +1,6 @@
 """What becomes of the frames that the relay cannot forward by itself: limits, logins, sessions and states."""
 
+import asyncio
 import re
 import struct
 
@@ -88,24 +89,37 @@ async def test_before_the_login_a_request_is_limited_as_a_broker_limits_it(caplo
     assert caplog.messages == ([f"connection from {PEER} closed: {why}"] if is_refused else otherwise)
 
 
-@pytest.mark.parametrize(("api_key", "name"), [(ApiKey.METADATA, "Metadata"), (ApiKey.CREATE_TOPICS, "CreateTopics")])
 @pytest.mark.parametrize(
     "size", [MEBIBYTE, pytest.param(MEBIBYTE + 1, marks=pytest.mark.logs("its response may be stale"))]
 )
 @in_simulated_time
-async def test_huge_gated_request_is_unread(network, tmp_path, caplog, api_key, name, size):
-    sent = beginning(size, api_key, 7)
+async def test_huge_read_is_unread(network, caplog, size):
+    sent = beginning(size, ApiKey.METADATA, 7)
     is_unread = size > MEBIBYTE
-    async with simulated(network) as sidecar, auditing(sidecar.app.driver, tmp_path) as events:
+    async with simulated(network) as sidecar:
         client = await sidecar.connect(first=None)
         await client.send(sent)
         assert client.upstream.written == sent * is_unread
-        why = f"sent a {name} request of 1048577 bytes, more than 1048576: its response may be stale"
+        why = "sent a Metadata request of 1048577 bytes, more than 1048576: its response may be stale"
         # The broker cannot decode the request and closes the connection, which is logged too.
         warnings = [line for line in caplog.messages if not line.startswith("broker 1 closed a new connection")]
         assert warnings == [f"connection from {SIMULATED_PEER} {why}"] * is_unread
+
+
+@pytest.mark.parametrize("size", [MEBIBYTE, MEBIBYTE + 1])
+@in_simulated_time
+async def test_huge_write_is_forwarded_as_it_arrives(network, tmp_path, caplog, size):
+    sent = beginning(size, ApiKey.CREATE_TOPICS, 7) + b"\x7f" * 10_000
+    is_streamed = size > MEBIBYTE
+    async with simulated(network) as sidecar, auditing(sidecar.app.driver, tmp_path) as events:
+        client = await sidecar.connect(first=None)
+        await client.send(sent)
+        assert client.upstream.written == sent * is_streamed
+        assert not caplog.messages
+        client.accepted().close("client_reset")
+        await asyncio.sleep(10)
     writes = [(event["event"], event["api"], event["correlation_id"]) for event in events]
-    assert writes == [("write", name, 1)] * (is_unread and name != "Metadata")
+    assert writes == [("write", "CreateTopics", 1)] * is_streamed
 
 
 @in_simulated_time
