@@ -70,7 +70,7 @@ def test_acl_pipeline(kafka: KafkaCluster, shell: Shell, topic_name: str) -> Non
 
 
 def test_pytest_fixture(kafka: KafkaCluster, topic_name: str) -> None:
-    (source,) = blocks("python")
+    (source,) = blocks("python", heading="pytest")
     topic = topic_name.replace("-", "_")  # also the name of the function
     names: dict[str, Any] = {
         "pytest": SimpleNamespace(fixture=lambda function: function),

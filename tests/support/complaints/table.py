@@ -134,11 +134,18 @@ COMPLAINTS: Final = (
 )
 
 
+_PREVENTED_BY: Final = {
+    Remedy.SIDECAR: "routing reads",
+    Remedy.VISIBLE: "the write barrier, also with `visible`",
+    Remedy.EFFECTIVE: "the write barrier",
+}
+
+
 def as_table() -> str:
     """Returns the table in docs/bug-reports.md."""
-    header = "| Report | What the program did | Result without Tidegate | Weakest `write_barrier` that fixes it |"
+    header = "| Report | What the program did | Result without Tidegate | What prevents it |"
     rows = [header, "|---|---|---|---|"]
     for each in COMPLAINTS:
         report = f"[{each.name}]({each.url})"
-        rows.append(f"| {report} | {each.title} | {each.directly} | `{each.remedy.value}` |")
+        rows.append(f"| {report} | {each.title} | {each.directly} | {_PREVENTED_BY[each.remedy]} |")
     return "\n".join(rows) + "\n"

@@ -115,14 +115,14 @@ CHECKS: Final[dict[str, Callable[[str, list[str]], None]]] = {
     "kill": is_followed,
     "cd": names_a_path,
     "python3": makes_a_venv,
-    **dict.fromkeys((".", "cp", "echo", "grep", "mv", "./application"), needs_no_check),
+    **dict.fromkeys((".", "cp", "echo", "grep", "mv", "terraform", "./application"), needs_no_check),
 }
 
 
 def programs(line: str) -> list[list[str]]:
     """Returns the words of each program in a line, without variables before it and the `$()` around it."""
     plain = re.sub(r"^\w+=\$\((.*?)\)", r"\1", line.removesuffix(" &"))
-    return [shlex.split(re.sub(r"^\w+=\S+ ", "", part), comments=True) for part in plain.split(" | ")]
+    return [shlex.split(re.sub(r"^\w+=\S+ ", "", part), comments=True) for part in re.split(r" \| | && ", plain)]
 
 
 @pytest.mark.parametrize(("page", "line"), LINES)

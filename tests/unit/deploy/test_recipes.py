@@ -39,7 +39,7 @@ def test_helm_takes_the_job_for_a_hook_that_kubernetes_accepts(tmp_path):
 
 @pytest.mark.ci
 def test_terraform_gets_the_sidecars_address_in_the_providers_variable(tmp_path):
-    (line,) = (block for block in blocks("sh") if "terraform" in block)
+    (line,) = (block for block in blocks("sh") if "-- terraform" in block)
     (variable,) = re.findall(r"bootstrap_servers = \[var\.(\w+)\]", *blocks("hcl"))
     command = [sys.executable, "-m", *shlex.split(line.replace("terraform", "echo"))]
     with EmbeddedKafka() as cluster:
