@@ -1,12 +1,12 @@
 """Finds the Kafka brokers and the login settings in the configuration of a Spring Boot or Quarkus application.
 
     application, other_frameworks    detect the framework
+    interpretations                  tries each framework and profile that may apply, and compares the results
     command_line                     finds the settings in the arguments of the application's command
     spring_config, quarkus_config    find the value of a property, from files, profiles and environment variables
     spring_kafka, quarkus_kafka      list the settings of each Kafka client of the application, under Kafka's names
     clients                          chooses the client whose settings the sidecar uses
     own_prefixes                     decides whether a protocol that the framework does not read is for the same brokers
-    own_selection                    removes doubts if another framework's own choice of files gives the same result
     unused_protocols                 warns of unused secure protocols if the result is plaintext
 
 This package supports only the features that ordinary projects use. If anything else could change a value, the

@@ -6,7 +6,6 @@ cannot tell which value the application uses.
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -17,10 +16,9 @@ from typing import Final
 
 from tidegate.config.clients.properties import PropertiesFile, Property, is_yaml
 from tidegate.config.faults import ConfigError
-from tidegate.config.files import file_error, read_unmarked, with_newlines
+from tidegate.config.files import read_unmarked, with_newlines
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
-from tidegate.config.frameworks.build_files import is_built_with_quarkus
 from tidegate.config.frameworks.clients import (
     OF_LOGIN,
     PLAIN_FILE,
@@ -30,14 +28,21 @@ from tidegate.config.frameworks.clients import (
     Reading,
     Settings,
     choose,
-    login_of,
-    values_of,
 )
 from tidegate.config.frameworks.command_line import assignments
+from tidegate.config.frameworks.interpretations import agreed_reading
 from tidegate.config.frameworks.other_frameworks import OtherFramework, find_other_framework
 from tidegate.config.frameworks.own_prefixes import is_secure, own_protocol
-from tidegate.config.frameworks.own_selection import Reader, read_as_selected
-from tidegate.config.frameworks.sources import FILES_MAX, SUFFIXES, Application, first, has_usual_name, listed, split
+from tidegate.config.frameworks.sources import (
+    FILES_MAX,
+    NAME_BROKERS,
+    SUFFIXES,
+    Application,
+    at,
+    first,
+    has_usual_name,
+    listed,
+)
 
 
 def _top_level(words: str) -> re.Pattern[str]:
@@ -45,9 +50,9 @@ def _top_level(words: str) -> re.Pattern[str]:
 
 
 _OF_SPRING: Final = _top_level("spring")
-_OF_SPRINGS_KAFKA: Final = _top_level(r"spring\.(?:kafka|cloud\.stream)")
-_OF_QUARKUS: Final = _top_level(r"""(?:%[\w,-]+\.)?(?:quarkus|mp|kafka-streams)|%[\w,-]+(?:\.kafka|(?=["']))""")
-_ONLY_OF_QUARKUS: Final = _top_level(r"(?:%[\w,-]+\.)?quarkus")
+_OF_MICROPROFILE: Final = _top_level("mp|kafka-streams")
+_OF_PROFILE: Final = _top_level(r"""%[\w,-]+(?:\.(?:kafka|mp|kafka-streams)|(?=["']))""")
+_OF_QUARKUS: Final = _top_level(r"(?:%[\w,-]+\.)?quarkus")
 _OF_ANY: Final = _top_level("kafka")
 _HIDDEN_TOP_LEVEL: Final = re.compile(r"(?:\A|^---)(?:[ \t]*+(?:#.*)?\n)*+[ {]", re.MULTILINE)
 """Matches a YAML document whose first key is indented, or is inside braces."""
@@ -95,25 +100,18 @@ def application_properties(
         command=command,
         other_framework=other,
         shows_framework=_shows_framework(file, texts),
+        shows_quarkus=_has_key(texts, _OF_QUARKUS, _OF_PROFILE),
+        needs_servers=needs_servers,
+        prefers_servers=prefers_servers,
         warnings=warned,
     )
-    read = partial(_read, plain=plain, needs_servers=needs_servers)
-    try:
-        reading = read(application)
-    except ConfigError:
-        if (selected := read_as_selected(application, read, needs_servers=needs_servers)) is None:
-            raise
-        reading = selected
-    if needs_servers and SERVERS not in reading.settings:
-        reading = read_as_selected(application, read, needs_servers=True) or reading
-    if dialect == "unknown" and other is None:
-        _refuse_guess(application, read, reading, uses_servers=needs_servers or prefers_servers)
+    reading = agreed_reading(application, partial(_read, plain=plain))
     for warning in reading.warnings:
         application.warn(warning)
     return reading.settings
 
 
-def _read(application: Application, plain: Settings, *, needs_servers: bool) -> Reading:
+def _read(application: Application, plain: Settings) -> Reading:
     """Read the application's configuration, and return the bootstrap servers, the login settings and any warnings.
     Raise `ConfigError` if the sidecar needs a setting that is marked as uncertain.
 
@@ -128,7 +126,7 @@ def _read(application: Application, plain: Settings, *, needs_servers: bool) -> 
     *candidates, (unknown,) = _candidates_for_any_options(application) or _candidates(application)
     for index, clients in enumerate(candidates):
         if any(SERVERS in each.settings or PROTOCOL in each.settings for each in clients):
-            found = choose(clients, warnings.append, needs_servers=needs_servers)
+            found = choose(clients, warnings.append, needs_servers=application.needs_servers)
             if PROTOCOL not in found and (index > 0 or application.dialect == "unknown"):
                 _refuse_protocol(unknown)
             # If a protocol was found, it is certain, and the other keys may belong to a second cluster.
@@ -144,37 +142,6 @@ def _read(application: Application, plain: Settings, *, needs_servers: bool) -> 
         warnings.append(str(ignored.fault(_MISPLACED)))
     found = {key: each for key, each in plain.items() if not re.match(r"%|spring\.", key) and key != SERVERS}
     return Reading(found, warnings)
-
-
-def _refuse_guess(application: Application, read: Reader, found: Reading, *, uses_servers: bool) -> None:
-    """Raise `ConfigError` if the login in `found` depends on the profile `prod`, and nothing has selected that profile.
-    If `uses_servers` is true, the same applies to the brokers.
-
-    Call this if no key indicates which framework the application uses. Quarkus would read the file of `prod`, but
-    another application reads only its main file, and may mean another cluster.
-    """
-    main = application.file
-    files = [str(file) for suffix in SUFFIXES if os.path.isfile(file := main.with_name(f"{main.stem}-prod{suffix}"))]
-    if not files or is_built_with_quarkus(main):
-        return
-    try:
-        without = read(replace(application, default_profiles=())).settings
-    except ConfigError:
-        changed, remedy = "the brokers or the login", PLAIN_FILE
-    else:
-        if values_of(login_of(found.settings)) != values_of(login_of(without)):
-            changed, remedy = "the login", PLAIN_FILE
-        elif uses_servers and set(split(found.settings.get(SERVERS))) != set(split(without.get(SERVERS))):
-            changed, remedy = "the brokers", "name the brokers with --bootstrap"
-        else:
-            return
-    reason = (
-        f"changes {changed} of {main.name}, and the sidecar cannot tell whether the application uses the profile "
-        f"prod. If it does, name this file instead, or set QUARKUS_PROFILE=prod. If it reads only {main.name}, set "
-        f"QUARKUS_PROFILE=none, or {remedy}"
-    )
-    sources = {setting.source for setting in found.settings.values()}
-    raise file_error(next((file for file in files if file in sources), files[0]), reason)
 
 
 def _first_secure(protocols: Iterable[Property | None]) -> Property | None:
@@ -203,19 +170,18 @@ def _framework(
     The result is a pair. Its first value is the `Dialect` in which to read the file, or None for the file of an
     ordinary Kafka client. Its second value describes a framework that is neither Spring Boot nor Quarkus, or is None.
 
-    The file itself is checked first, and then the other files in its folder. Environment variables are checked last,
+    The keys in the file and in the other files of its folder are checked first. Environment variables are checked last,
     because they may be meant for another project.
     """
     all_texts = [*texts, *_bootstrap_texts(file)]
-    for text in (texts[0], "\n".join(texts)):
-        if _OF_QUARKUS.search(text) and not _OF_SPRINGS_KAFKA.search(text):
-            if any(map(_ONLY_OF_QUARKUS.search, texts)):
-                return "quarkus", None
-            # Other frameworks have MicroProfile's keys too.
-            return "quarkus", find_other_framework(all_texts, environment, command, needs_key=True)
-        if _OF_SPRING.search(text):
-            return "spring", None
-    if not (is_yaml(content, file.name) or any(map(_OF_ANY.search, texts))):
+    if _has_key(texts, _OF_SPRING):
+        return "spring", None
+    if _has_key(texts, _OF_QUARKUS):
+        return "quarkus", None
+    if _has_key(texts, _OF_MICROPROFILE, _OF_PROFILE):
+        # Other frameworks have MicroProfile's keys too.
+        return "quarkus", find_other_framework(all_texts, environment, command, needs_key=True)
+    if not (is_yaml(content, file.name) or _has_key(texts, _OF_ANY)):
         return None, None
     if other := find_other_framework(all_texts, environment, command, needs_key=False):
         return "unknown", other
@@ -225,11 +191,15 @@ def _framework(
     return "spring" if sets_springs_kafka else "unknown", None
 
 
+def _has_key(texts: Sequence[str], *patterns: re.Pattern[str]) -> bool:
+    return any(pattern.search(text) for pattern in patterns for text in texts)
+
+
 def _shows_framework(file: Path, texts: Sequence[str]) -> bool:
     """Return whether the application's configuration files contain a key of a known framework, such as Spring Boot.
     `texts` holds the contents of `file` and of the other configuration files in the same folder.
     """
-    if any(_OF_QUARKUS.search(text) or _OF_SPRING.search(text) for text in texts):
+    if _has_key(texts, _OF_SPRING, _OF_QUARKUS, _OF_MICROPROFILE, _OF_PROFILE):
         return True
     return find_other_framework([*texts, *_bootstrap_texts(file)], {}, (), needs_key=True) is not None
 
@@ -339,7 +309,24 @@ def _of_spring(application: Application) -> list[list[Client]]:
     names = [key for source in config.sources for key, each in source.document.items() if each.line]
     own = Client(spring_kafka.own_settings(config), is_main=True)
     known = [spring_kafka.clients(config), [own], _single_client(plain)]
+    if server := spring_config.mandatory_server(config):
+        _refuse_config_server(application, server, chain(*known))
     return [*known, [own_protocol(names, config.get, chain(*known))]]
+
+
+def _refuse_config_server(application: Application, server: Property, clients: Iterable[Client]) -> None:
+    """Raise `ConfigError` if the sidecar depends on the file for its brokers. The config server that `server` imports
+    overrides the application's files, but not its environment variables.
+    """
+    servers = next((each.settings[SERVERS] for each in clients if SERVERS in each.settings), None)
+    if servers and servers.line is None:
+        return
+    if application.needs_servers or (servers and application.prefers_servers):
+        reason = (
+            "imports settings from a config server, which the sidecar cannot read, and which may name other brokers. "
+            f"Set SPRING_KAFKA_BOOTSTRAP_SERVERS for the sidecar, or {NAME_BROKERS}"
+        )
+        raise ConfigError([at(server, reason)])
 
 
 def _of_quarkus(application: Application) -> list[list[Client]]:

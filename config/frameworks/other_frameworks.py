@@ -1,6 +1,6 @@
 """Recognises applications that use one of the frameworks Micronaut, Helidon, Ktor and Grails. Their configuration files
 look like the files of Quarkus. But these frameworks select profiles (variants of the configuration, such as `prod`) by
-their own rules, which the sidecar does not implement.
+their own rules, which `interpretations` approximates.
 """
 
 from __future__ import annotations
@@ -44,12 +44,15 @@ class OtherFramework(NamedTuple):
             such as `mp.config.profile`.
         file_lists: for each variable and option that names additional configuration files, the list of those files. A
             later file overrides an earlier one.
+        is_certain: a key in the files shows Micronaut, and no option selects other profiles or files than the
+            environment variables do. A start script might not pass an option on to the application.
     """
 
     name: str
     selections: tuple[str, ...]
     generic_selections: tuple[str, ...]
     file_lists: tuple[tuple[str, ...], ...]
+    is_certain: bool
 
 
 def find_other_framework(
@@ -69,6 +72,7 @@ def find_other_framework(
     ]
     variables = [(found, value) for key, value in settings if (found := _VARIABLE.fullmatch(key))]
     names = [_name(found) for found in map(_KEY.search, texts) if found]
+    shows_micronaut = names[:1] == [MICRONAUT]
     if not needs_key:
         names += [_name(found) for found, _ in variables]
         names += [MICRONAUT] if _GOAL.search(" ".join(command)) else []
@@ -78,7 +82,9 @@ def find_other_framework(
     selections = tuple(value for key, value in own if _SELECTS_PROFILES.fullmatch(key))
     generic = tuple(value for key, value in settings if names[0] == HELIDON and _GENERIC_OF_HELIDON.fullmatch(key))
     file_lists = tuple(_files(value) for key, value in own if key.lower().endswith("files"))
-    return OtherFramework(names[0], selections, generic, file_lists)
+    chosen = [(key, value) for key, value in own if _SELECTS_PROFILES.fullmatch(key) or key.lower().endswith("files")]
+    is_certain = shows_micronaut and all(environment.get(key.upper().replace(".", "_")) == text for key, text in chosen)
+    return OtherFramework(names[0], selections, generic, file_lists, is_certain)
 
 
 def _files(value: str) -> tuple[str, ...]:

@@ -5,8 +5,8 @@ prefix (`%prod.`). A value is marked as uncertain if the sidecar cannot tell whe
 If several sources set a property, the source with the highest ordinal (priority) wins.
 
 The files in the folder of the given file are trusted. Values from other folders and from imported files are only marked
-as uncertain (`Property.doubt`). The files of other frameworks are read by the same rules, except that no profile is
-assumed for them.
+as uncertain (`Property.doubt`). The files of other frameworks are read by the same rules, but with the profiles
+in `Application.selected`.
 """
 
 from __future__ import annotations
@@ -48,6 +48,7 @@ _PROFILE_ORDINAL: Final = 270
 """The ordinal of another framework's profile files. It is above the ordinals of the main files, and below those of
 environment variables.
 """
+_MICROPROFILE: Final = "microprofile-config"
 _UNREAD_SUFFIXES: Final = (".toml", ".groovy", ".json", ".conf")
 _OF_SERVER: Final = re.compile(r"quarkus\.(kubernetes-config|spring-cloud-config|consul-config)\.enabled")
 
@@ -111,18 +112,15 @@ class Config:
         self._placeholders = Placeholders(self.raw, is_spring=False, prefers_providers=not application.shows_framework)
         self._profiles: list[str] | Fault = []
         self._sources = self._load()
-        self._profiles = self._selected()
-        self._sources = self._load()
-        if application.other_framework and application.selected is not None:
+        if framework := application.other_framework:
+            selected = application.selected or ()
             # Only MicroProfile has keys with `%profile.`.
-            self._profiles = list(application.selected) if application.other_framework.name == HELIDON else []
-            self._sources = [*self._load(), *self._of_selection(application.other_framework, application.selected)]
-        elif application.other_framework and not self._selects_same_profiles(application.other_framework):
-            self._profiles = []
-            self._sources = sorted([*self._load(), *self._of_any_profile()], key=lambda source: -source.ordinal)
-        if application.other_framework:
-            further = self._further_files(application.other_framework)
-            self._sources = sorted([*self._sources, *further], key=lambda source: -source.ordinal)
+            self._profiles = list(selected) if framework.name == HELIDON else []
+            sources = [*self._load(), *self._of_selection(framework, selected), *self._further_files(framework)]
+            self._sources = sorted(sources, key=lambda source: -source.ordinal)
+        else:
+            self._profiles = self._selected()
+            self._sources = self._load()
         self._sources[:0] = self._imports()
         for key in filter(_OF_SERVER.fullmatch, self.names()):
             if (enabled := self.get(key)) and enabled.value != "false":
@@ -272,49 +270,6 @@ class Config:
             return at(selection, "selects other profiles than the one in the name of the file")
         return profiles
 
-    def _selects_same_profiles(self, framework: OtherFramework) -> bool:
-        """Return whether `framework` activates the same profiles as Quarkus would. `framework` is a framework other
-        than Quarkus, such as Micronaut.
-
-        That is so if the given file's name contains a profile, or if the framework's own variable selects the same
-        profiles.
-        """
-        if self._application.named_profile:
-            return True
-        if isinstance(self._profiles, Fault) or not framework.selections:
-            return False
-        file = self._application.file
-        existing = {*profiles_in(file.parent, file.stem), *self._profiles_in_keys()}
-        ours = [name for name in self._profiles if name in existing]
-        theirs = ([name.strip() for name in selection.split(",")] for selection in framework.selections)
-        return all([name for name in names if name in existing] == ours for names in theirs)
-
-    def _of_any_profile(self) -> Iterator[_Source]:
-        """Yield the properties of all profiles, including inactive profiles, as `_Source` objects. Every value is
-        marked as uncertain.
-
-        The properties come from the profile files and from the `%profile.` keys.
-
-        This is for a framework other than Quarkus, whose active profiles are unknown.
-        """
-        application = self._application
-        assert application.other_framework is not None
-        main = application.file
-        reason = (
-            "applies only in some environments, and the sidecar cannot tell how "
-            f"{application.other_framework.name} selects them; to use the file of an environment, name that file"
-        )
-        doubt = Fault(name="", reason=reason)
-        has_profiles = application.has_usual_name or main.stem == "bootstrap"
-        for profile in profiles_in(main.parent, main.stem) if has_profiles else ():
-            for suffix in SUFFIXES:
-                file = main.with_name(f"{main.stem}-{profile}{suffix}")
-                yield _Source(_PROFILE_ORDINAL, application.read_unfollowed(file, None, doubt))
-        for source in self._sources:
-            for key, setting in source.document.items():
-                if key.startswith("%"):
-                    yield _Source(_PROFILE_ORDINAL, [doubted({key.partition(".")[2]: setting}, doubt)])
-
     def _of_selection(self, framework: OtherFramework, profiles: tuple[str, ...]) -> Iterator[_Source]:
         """Yield the properties of the files that the application reads if `profiles` are active. Each file becomes one
         `_Source` object. `framework` is the application's framework, which is not Quarkus but, for example, Micronaut.
@@ -338,6 +293,10 @@ class Config:
             settings = (each for source in reversed(self._load()) for each in source.document.values())
             keys = {each.key.partition(".")[2]: each for each in settings if each.key.startswith(prefixes)}
             ranks.append([[doubted(keys, ELSEWHERE)]])
+            # Helidon also reads the profile's files in the other one of its two folders.
+            folder, stem = (own.parent, "application") if own.name == "META-INF" else (own / "META-INF", _MICROPROFILE)
+            others = [file for profile in profiles for file in _in_any_format(folder, f"{stem}-{profile}")]
+            ranks.append([application.read_unfollowed(file, None, ELSEWHERE) for file in others])
         for file in application.listed_files():
             if os.path.isfile(file) and file.suffix in SUFFIXES:
                 ranks.append([application.read(file)])
@@ -359,9 +318,7 @@ class Config:
             f"is in a file that {framework.name} may read too, but the sidecar does not use settings from there; "
             "to use that file, name it"
         )
-        named = [Path(name) for names in framework.file_lists for name in names]
-        if application.selected is not None:
-            named = [file for file in named if file.suffix not in SUFFIXES]
+        named = [Path(name) for names in framework.file_lists for name in names if Path(name).suffix not in SUFFIXES]
         beside = [
             file
             for file in (listed(main.parent) if application.has_usual_name else ())
@@ -407,7 +364,7 @@ class Config:
                 sources += self._files(folder / "application.properties", ordinal)
                 for suffix in (".yaml", ".yml"):
                     sources += self._files(folder / f"application{suffix}", ordinal + 5)
-            sources += self._files(own / "META-INF" / "microprofile-config.properties", 100)
+            sources += self._files(own / "META-INF" / f"{_MICROPROFILE}.properties", 100)
         else:
             sources += self._files(application.file, 250)
         return sorted(sources, key=lambda source: -source.ordinal)

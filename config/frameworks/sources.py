@@ -34,6 +34,7 @@ later in this list.
 FILES_MAX: Final = 200
 UNKNOWN: Final = "\0"
 """Stands for a value that is not known."""
+NAME_BROKERS: Final = "name the brokers with --bootstrap or cluster.bootstrap_servers"
 _OF_APPLICATION: Final = re.compile(r"application(?:-(.+))?\.(?:ya?ml|properties)")
 _SELECTION: Final = re.compile(
     r"(?:^|[\s=,'\"])(?:--|-D)?(spring[._](?:profiles|config)[\w.-]+|spring-boot\.run\.profiles"
@@ -57,6 +58,7 @@ _NOT_ASCII: Final = (
     "has a value that is not ASCII, and the sidecar cannot tell in which encoding the application reads it; "
     f"{USE_ESCAPES}"
 )
+_AS_UTF_8: Final = ". Quarkus reads UTF-8, so for Quarkus set QUARKUS_PROFILE to its profile, such as prod"
 _OPTION_FOR: Final = {
     "spring-boot.run.profiles": "spring.profiles.active",
     "spring.config.additional.location": "spring.config.additional-location",
@@ -74,9 +76,11 @@ class Application:
         other_framework: set if the project clearly uses neither Spring Boot nor Quarkus, whatever `dialect` says.
         shows_framework: a key in the application's files belongs to a framework. Otherwise the `dialect` is a guess
             from the variables or the command, or is unknown.
-        selected: the profiles that the other framework is assumed to use, with the highest priority last. None if no
-            assumption is made.
-        default_profiles: the profiles that Quarkus uses if nothing selects a profile.
+        shows_quarkus: the application's files have a `quarkus.*` key, or a key with a prefix such as `%prod.`.
+        needs_servers, prefers_servers: see `client_properties`.
+        selected: the profiles that the other framework is assumed to use, with the highest priority last. None if
+            the profiles are selected by Quarkus's rules.
+        default_profiles: the profiles that are assumed if none of Quarkus's settings selects a profile.
         warnings: the warnings that have been logged.
     """
 
@@ -88,8 +92,11 @@ class Application:
     passed_on: Sequence[Property] | None = None
     other_framework: OtherFramework | None = None
     shows_framework: bool = True
+    shows_quarkus: bool = False
+    needs_servers: bool = False
+    prefers_servers: bool = False
     selected: tuple[str, ...] | None = None
-    default_profiles: tuple[str, ...] = ("prod",)
+    default_profiles: tuple[str, ...] = ()
     warnings: set[str] = field(default_factory=set)
 
     @property
@@ -259,11 +266,15 @@ class Application:
     def _parse(self, content: bytes, file: Path, as_yaml: bool) -> list[Document]:
         if as_yaml:
             return read_application_yaml(content.decode(errors="replace"), str(file), self.dialect)
-        documents = java_documents(content, str(file), _ENCODINGS[self.dialect])
-        if self.dialect != "unknown":
+        may_be_quarkus = self.dialect == "unknown" and self.other_framework is None
+        has_profile = self.environment.get("QUARKUS_PROFILE", "").strip() not in ("", "none")
+        dialect = "quarkus" if may_be_quarkus and has_profile else self.dialect
+        documents = java_documents(content, str(file), _ENCODINGS[dialect])
+        if dialect != "unknown":
             return documents
+        reason = _NOT_ASCII + (_AS_UTF_8 if may_be_quarkus else "")
         return [
-            {key: with_doubt(each, _NOT_ASCII) if NOT_DECODED in each.value else each for key, each in document.items()}
+            {key: with_doubt(each, reason) if NOT_DECODED in each.value else each for key, each in document.items()}
             for document in documents
         ]
 

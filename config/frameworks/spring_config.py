@@ -36,6 +36,7 @@ from tidegate.config.frameworks.spring_profiles import PROFILE, matches
 _ACTIVE: Final = "spring.profiles.active"
 _INCLUDE: Final = "spring.profiles.include"
 _DEFAULT: Final = "spring.profiles.default"
+_IMPORT: Final = "spring.config.import"
 _ON_PROFILE: Final = "spring.config.activate.on-profile"
 _ON_PROFILE_IN_BOOT_2: Final = "spring.profiles"
 _ON_PLATFORM: Final = "spring.config.activate.on-cloud-platform"
@@ -50,6 +51,16 @@ def load(application: Application) -> Binder:
         ConfigError: one of its files is invalid.
     """
     return _Loader(application).load()
+
+
+def mandatory_server(config: Binder) -> Property | None:
+    """Return the setting that imports a Spring Cloud Config server without `optional:`, or None if there is none."""
+    enabled = config.get("spring.cloud.config.enabled")
+    if enabled and not enabled.doubt and enabled.value.strip().lower() == "false":
+        return None
+    written = filter(None, (source.as_list(_IMPORT) for source in config.sources))
+    imports = (config.resolved(replace(each, doubt=None), _IMPORT) for each in written)
+    return next((each for each in imports if each and re.search(r"(^|[,;])\s*configserver:", each.value)), None)
 
 
 class _Loader:
@@ -202,9 +213,9 @@ class _Loader:
         pending, found, seen = list(binder.sources), list[Source](), set[Path]()
         while pending:
             source = pending.pop()
-            names = ["spring.config.import", *(["spring.config.additional-location"] if source in self._outer else [])]
+            names = [_IMPORT, *(["spring.config.additional-location"] if source in self._outer else [])]
             for written in filter(None, (source.as_list(name) for name in names)):
-                setting = binder.resolved(replace(written, doubt=None), "spring.config.import") or written
+                setting = binder.resolved(replace(written, doubt=None), _IMPORT) or written
                 doubt = at(
                     setting,
                     "imports a file that sets a profile, brokers or a login, but the sidecar does not use "
@@ -276,7 +287,7 @@ def _barred_from_selecting_profiles(source: Source) -> Source:
     The copy is used while the active profiles are being determined. A document that depends on the profiles must not
     select them.
     """
-    document = {key: each for key, each in source.document.items() if key != "spring.config.import"}
+    document = {key: each for key, each in source.document.items() if key != _IMPORT}
     return Source(doubted(document, Fault(name="", reason=CONDITIONAL)))
 
 

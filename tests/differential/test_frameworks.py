@@ -80,6 +80,10 @@ def test_equal_or_refused(loaders, cases, kind, is_ordinary, caplog, record_prop
         caplog.clear()
         environment = project.environment
         found = ours(folder / project.main, environment)
+        if isinstance(found, ConfigError) and "set QUARKUS_PROFILE=prod" in str(found):
+            # The advice must give what Quarkus takes when nothing selects a profile.
+            found = ours(folder / project.main, environment | {"QUARKUS_PROFILE": "prod"})
+            outcomes["advised"] += 1
         ask = partial(loaders.ask, kind=kind.__name__.lower(), folder=folder, channels=project.channels)
         real = ask(environment=environment)
         if not isinstance(found, ConfigError) and "Profile '" in real.get("error", ""):

@@ -244,7 +244,8 @@ def test_a_passing_fault_of_the_issuer(fault, secured, issuer, write, java):
     assert set(issuer.bodies) == {"grant_type=client_credentials&scope=read%20write"}
 
 
-def test_files_of_strimzis_handler_and_of_frameworks(secured, write):
+def test_files_of_strimzis_handler_and_of_frameworks(secured, write, monkeypatch):
+    monkeypatch.setenv("QUARKUS_PROFILE", "prod")
     strimzi = (
         "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class="
         "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler\n"

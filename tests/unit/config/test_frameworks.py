@@ -21,6 +21,7 @@ SERVERS = "spring.kafka.bootstrap-servers"
 ACTIVE = "spring.profiles.active=local\n"
 ON = "#---\nspring.config.activate.on-profile="
 QUARKUS = "quarkus.http.port=1\nkafka.bootstrap.servers="
+IN_PROD = {"QUARKUS_PROFILE": "prod"}
 CHANNEL = "mp.messaging.incoming.a."
 BOOTSTRAP = "bootstrap.servers"
 IN_YAML = "kafka: {bootstrap: {servers: "
@@ -93,10 +94,10 @@ def project(monkeypatch):
         {f"config/{YML}": yaml("local"), YML: yaml("prod")},
         {YML: yaml("local"), "SPRING_CONFIG_LOCATION": f"file:./{YML}"},
         {PROPERTIES: f"{QUARKUS}prod", "KAFKA_BOOTSTRAP_SERVERS": "local"},
-        {PROPERTIES: f"{QUARKUS}dev", "application-prod.properties": "kafka.bootstrap.servers=local"},
+        {PROPERTIES: f"{QUARKUS}dev", "application-prod.properties": "kafka.bootstrap.servers=local"} | IN_PROD,
         {PROPERTIES: f"{QUARKUS}prod\n%b.kafka.bootstrap.servers=local\nquarkus.config.profile.parent=b"},
         {PROPERTIES: f"{QUARKUS}local\n{CHANNEL}enabled=false\n{CHANNEL}bootstrap.servers=b"},
-        {YML: "'%prod':\n  kafka:\n    bootstrap:\n      servers: local\nsecurity:\n  a: b\n"},
+        {YML: "'%prod':\n  kafka:\n    bootstrap:\n      servers: local\nsecurity:\n  a: b\n"} | IN_PROD,
     ],
 )
 def test_the_brokers_are_the_applications(project, files, caplog):
@@ -134,7 +135,7 @@ def test_the_brokers_are_the_applications(project, files, caplog):
             f"{PROPERTIES}:3",
         ),
         ({PROPERTIES: f"{QUARKUS}a\nmp.messaging.incoming.b.bootstrap.servers=b"}, f"{PROPERTIES}:2"),
-        ({YML: f"'%prod':\n  {IN_YAML}a}}}}", "application.yaml": f"{IN_YAML}b}}}}"}, "application.yaml:1"),
+        ({YML: f"'%prod':\n  {IN_YAML}a}}}}", "application.yaml": f"{IN_YAML}b}}}}"} | IN_PROD, "application.yaml:1"),
         (
             {PROPERTIES: f"quarkus.profile=a,b\n%b.kafka.{BOOTSTRAP}=b\n%a,b.kafka.{BOOTSTRAP}=a"},
             f"{PROPERTIES}:3",
@@ -235,7 +236,7 @@ OF_QUARKUS = {PROPERTIES: f"{QUARKUS}${{HOST:a}}\n" + LOGIN.format("kafka.", "a"
         (OF_SPRING, f"./gradlew bootRun --args='--a=1 --{SERVERS}=b'"),
         ({YML: f"{IN_YAML}a}}}}"}, f"java -jar a.jar --{SERVERS}=b"),
         (OF_QUARKUS, f"java -Dkafka.{BOOTSTRAP}=b -jar a.jar"),
-        (OF_QUARKUS, f"java -D%prod.kafka.{BOOTSTRAP}=b -jar a.jar"),
+        (OF_QUARKUS | IN_PROD, f"java -D%prod.kafka.{BOOTSTRAP}=b -jar a.jar"),
         (OF_QUARKUS, "env KAFKA_BOOTSTRAP_SERVERS=b ./start"),
     ],
 )
@@ -398,6 +399,45 @@ def test_an_import_out_of_reach_is_a_warning(project, text, caplog):
     assert warning.startswith(f"{PROPERTIES}:2: imports settings that the sidecar cannot read")
 
 
+CONFIG_SERVER = "configserver:http://app:hunter2@127.0.0.1:1"
+IMPORT = f"spring.config.import={CONFIG_SERVER}\n"
+
+
+@pytest.mark.parametrize(
+    ("files", "place"),
+    [
+        ({PROPERTIES: f"{IMPORT}{SERVERS}=a"}, f"{PROPERTIES}:1"),
+        ({PROPERTIES: IMPORT}, f"{PROPERTIES}:1"),
+        ({PROPERTIES: f"{SERVERS}=a\nspring.config.import=optional:a.yml, configserver:${{UNSET}}"}, f"{PROPERTIES}:2"),
+        ({YML: yaml("a", f"  config.import: ['optional:a.yml', '{CONFIG_SERVER}']\n")}, f"{YML}:2"),
+        ({YML: yaml("a", LOCAL_YAML), "application-local.properties": IMPORT}, "application-local.properties:1"),
+        ({YML: yaml("a"), "SPRING_CONFIG_IMPORT": CONFIG_SERVER}, "SPRING_CONFIG_IMPORT"),
+    ],
+)
+def test_mandatory_config_server_is_refused_unless_the_brokers_are_named_elsewhere(project, files, place, caplog):
+    file = project(files)
+    with pytest.raises(ConfigError, match=f"^{place}: .*config server.*SPRING_KAFKA_BOOTSTRAP_SERVERS") as caught:
+        load_cluster(None, file)
+    caplog.clear()
+    assert load_cluster("named", file).bootstrap_servers[0].host == "named"
+    assert "imports settings that the sidecar cannot read" in caplog.text
+    assert "hunter2" not in str(caught.value) + caplog.text
+    project({"SPRING_KAFKA_BOOTSTRAP_SERVERS": "named"})
+    assert load_cluster(None, file).bootstrap_servers[0].host == "named"
+
+
+def test_chart_does_not_prefer_brokers_that_a_config_server_may_override(project):
+    file = project({PROPERTIES: f"{IMPORT}{SERVERS}=a", "TIDEGATE_PREFER_FILE_BROKERS": "true"})
+    with pytest.raises(ConfigError, match="config server"):
+        parse_sidecar(f"cluster: {{bootstrap_servers: default, command_config: {file}}}", "f")
+
+
+@pytest.mark.parametrize("text", [f"{ON}cloud\n{IMPORT}", f"{IMPORT}spring.cloud.config.enabled=false"])
+def test_config_server_that_is_not_used_is_accepted(project, text):
+    file = project({PROPERTIES: f"{SERVERS}=a\n{text}"})
+    assert run(file, "java -jar a.jar --spring.profiles.active=dev").bootstrap_servers[0].host == "a"
+
+
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
 @pytest.mark.parametrize(
     ("text", "password"),
@@ -417,6 +457,26 @@ def test_used_value_of_an_unknown_framework_must_be_ascii(encoding, password, li
     Path(PROPERTIES).write_text(LOGIN.format("kafka.", "a", password) + "secret=Zoë", encoding)
     with pytest.raises(ConfigError, match=f"{PROPERTIES}:{line}: has a value that is not ASCII.* as an escape"):
         load_cluster("h", PROPERTIES)
+
+
+def test_profile_of_quarkus_settles_the_encoding(project):
+    file = project({PROPERTIES: LOGIN.format("kafka.", "a", "Zoë")})
+    for profile in ("none", ""):
+        project({"QUARKUS_PROFILE": profile})
+        with pytest.raises(ConfigError, match=r"not ASCII.* set QUARKUS_PROFILE") as caught:
+            load_cluster("h", file)
+        assert "Zo" not in str(caught.value)
+    project({"QUARKUS_PROFILE": "staging"})
+    assert load_cluster("h", file).security.sasl.password_file == Inline("", "Zoë")
+    Path(file).write_text(LOGIN.format("kafka.", "a", "Zoë"), "latin-1")
+    with pytest.raises(ConfigError, match="UTF-8"):
+        load_cluster("h", file)
+
+
+def test_profile_of_quarkus_says_nothing_about_micronauts_encoding(project):
+    with pytest.raises(ConfigError, match="not ASCII") as caught:
+        load_cluster("h", project({PROPERTIES: LOGIN.format("kafka.", "a", "Zoë") + "micronaut.a=b"} | IN_PROD))
+    assert "QUARKUS_PROFILE" not in str(caught.value)
 
 
 def test_mark_of_notepad_does_not_hide_the_first_line_of_a_profile(project):

@@ -248,7 +248,8 @@ def prefixed(prefix, written="hunter2"):
         + "quarkus.kafka-streams.sasl.login-refresh-buffer=5M\nquarkus.kafka-streams.ssl.keymanager-algorithm=PKIX",
         "kafka.bootstrap-servers=a:1,b:2\n" + prefixed("kafka.").replace("security.protocol", "security-protocol"),
         "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("kafka.", "${KAFKA_PASSWORD}"),
-        "%prod.kafka.bootstrap.servers=a:1,b:2\n%dev.kafka.security.protocol=PLAINTEXT\n" + prefixed("%prod.kafka."),
+        "quarkus.profile=prod\n%prod.kafka.bootstrap.servers=a:1,b:2\n%dev.kafka.security.protocol=PLAINTEXT\n"
+        + prefixed("%prod.kafka."),
         "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("mp.messaging.connector.smallrye-kafka."),
         "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("mp.messaging.outgoing.orders."),
     ],
