@@ -138,3 +138,11 @@ def test_program_accepts_the_documented_command(
 def test_extras_in_the_prose_exist() -> None:
     named = {extra for page in PAGES for extra in re.findall(r"'\.\[(.+?)\]'", (ROOT / page).read_text())}
     assert {"msk", "kerberos"} <= named <= EXTRAS
+
+
+def test_package_file_is_installed_by_its_path() -> None:
+    """Debian 12's pipx takes a file name without a folder for a package's name, and asks the package index for it."""
+    texts = [file.read_text() for file in (*MANUAL, ROOT / "Makefile")]
+    files = [file for text in texts for file in re.findall(r"(?:install|--from)\b[^`\n]*?(\S+\.(?:whl|tar\.gz))", text)]
+    assert files
+    assert [file for file in files if "/" not in file] == []
