@@ -26,6 +26,11 @@ log = logging.getLogger("tidegate.config")
 JAAS: Final = "sasl.jaas.config "
 """The options of the login module become properties with this prefix."""
 _UNKNOWN: Final = "is a security setting that is not supported, or misspelt"
+_STORE_NONE: Final = (
+    "is NONE, so Java trusts only a store that the sidecar cannot read, such as a PKCS11 token, or nothing. Name a "
+    "file with the CAs in ssl.truststore.location (for an OAuth token endpoint, as an option in sasl.jaas.config), or "
+    "remove the option from the sidecar's environment to trust the system's CAs"
+)
 _GARBLED: Final = re.compile(r"[\xc2-\xf4][\x80-\xbf]")
 """Matches the start of a UTF-8 character that was decoded as ISO 8859-1."""
 
@@ -152,12 +157,18 @@ class Translation:
         """Copy Java's system property `javax.net.ssl.trustStore` to the configuration key `key`. Also copy
         `javax.net.ssl.trustStorePassword` to the key `password_key`.
 
-        Java uses that trust store if a client names no other. If the store is `NONE` or does not exist, the keys stay
-        unset, so that the system's CA certificates are trusted.
+        Java uses that trust store if a client names no other. If the store does not exist, the keys stay unset, so that
+        the system's CA certificates are trusted. The name `NONE` is an error, because Java then trusts only a store
+        that is not a file, such as a PKCS11 token, or nothing.
         """
         if (store := self.system_property("javax.net.ssl.trustStore")) is None:
             return
-        if store.value == "NONE" or _is_missing(store.value):
+        if store.value == "NONE":
+            # The brokers and the OAuth token endpoint can both need the store.
+            if (fault := self.system[store.key].fault(_STORE_NONE)) not in self.faults:
+                self.faults.append(fault)
+            return
+        if _is_missing(store.value):
             remedy = "to trust only your own CAs, correct the path"
             self.warn(self.system[store.key], f"names no file that exists, so the system's CAs are trusted; {remedy}")
             return

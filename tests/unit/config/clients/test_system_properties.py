@@ -230,10 +230,8 @@ async def test_store_replaces_the_trust_of_the_system(tmp_path, monkeypatch):
         await wait_with_store(tmp_path, monkeypatch, "other", system="brokers", timeout_s=2)
 
 
-@pytest.mark.parametrize("store", ["missing.jks", "NONE"])
-async def test_missing_store_means_the_system_with_a_warning(store, tmp_path, monkeypatch, caplog):
-    (tmp_path / "NONE").touch()
-    assert (await wait_with_store(tmp_path, monkeypatch, store, system="brokers")).brokers == (1,)
+async def test_missing_store_means_the_system_with_a_warning(tmp_path, monkeypatch, caplog):
+    assert (await wait_with_store(tmp_path, monkeypatch, "missing.jks", system="brokers")).brokers == (1,)
     assert "KAFKA_OPTS: -Djavax.net.ssl.trustStore: names no file that exists, so the system's CAs" in caplog.text
 
 
@@ -269,6 +267,26 @@ def test_unreadable_store_is_refused_only_where_tls_uses_it(properties, exit_cod
     assert (
         ("-Djavax.net.ssl.trustStore: " in result.stderr) == ("remove the option" in result.stderr) == bool(exit_code)
     )
+
+
+@pytest.mark.parametrize(
+    ("properties", "is_refused"),
+    [
+        ("security.protocol=SSL", True),
+        (f"{ISSUER}https://localhost:1", True),
+        (f"{ISSUER.replace('PLAINTEXT', 'SSL')}https://localhost:1", True),
+        (f"{ISSUER}http://localhost:1", False),
+        ("security.protocol=PLAINTEXT", False),
+        ("security.protocol=SSL\nssl.truststore.location=own.jks", False),
+        ("security.protocol=SSL\nssl.ca.location=probe", False),
+        (ISSUER.replace(";", ' ssl.truststore.location="own.jks";') + "https://localhost:1", False),
+    ],
+)
+def test_store_none_is_refused_where_tls_would_use_it(properties, is_refused, monkeypatch):
+    monkeypatch.setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=NONE")
+    Path("client.properties").write_text(properties)
+    result = CliRunner().invoke(command, ["check", "client.properties"])
+    assert (result.exit_code, result.stderr.count("trustStore: is NONE")) == ((2, 1) if is_refused else (0, 0))
 
 
 def check_files(properties):
