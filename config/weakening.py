@@ -1,7 +1,7 @@
 """Finds the settings that are less secure in a new configuration of the sidecar than in the old configuration.
 
-A truncated YAML file is often still valid, and most of the missing keys then have less secure defaults. Only the keys'
-values are compared, not the contents of the files that they refer to.
+A truncated YAML or properties file is often still valid, and most of the missing keys then have less secure defaults.
+Only the keys' values are compared, not the contents of the files that they refer to, such as certificates.
 """
 
 from collections.abc import Iterator
@@ -23,15 +23,6 @@ def weakenings(old: SidecarConfig, new: SidecarConfig) -> Iterator[str]:
     if new.admin.allow_remote_without_token and not old.admin.allow_remote_without_token:
         yield "admin.allow_remote_without_token is on"
     yield from _turned_off("logging", old.logging, new.logging, "audit_file")
-
-
-def weakenings_by_yaml(old: SidecarConfig, new: SidecarConfig) -> list[str]:
-    """Returns the `weakenings` that a change of the YAML file has caused. A weakening that comes from the content of
-    the file in `cluster.command_config` is left out.
-    """
-    if old.cluster.command_config is not None and new.cluster.command_config == old.cluster.command_config:
-        new = new.model_copy(update={"cluster": new.cluster.model_copy(update={"security": old.cluster.security})})
-    return list(weakenings(old, new))
 
 
 def _of_cluster(old: Cluster, new: Cluster) -> Iterator[str]:

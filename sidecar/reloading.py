@@ -2,7 +2,7 @@
 
     SIGHUP arrives, or a file has changed and then stayed the same for one check
       -> load the configuration, certificates and tokens; if that fails, nothing changes
-      -> without SIGHUP, ignore a YAML file that weakens security, because it may be half written
+      -> without SIGHUP, ignore a configuration that weakens security, because its file may be half written
       -> apply the keys that need no restart, and log the other changed keys
 
 Files are checked and read in threads, so that clients never wait for a disk or a pipe.
@@ -32,7 +32,7 @@ from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.tls import TlsContext, files_of, server_context
-from tidegate.config.weakening import weakenings_by_yaml
+from tidegate.config.weakening import weakenings
 from tidegate.runtime.daemon_thread import DaemonThread, run_in_daemon_thread
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.audit.audit_file import AuditFile
@@ -124,7 +124,7 @@ class _Loaded(NamedTuple):
     security: SecurityFiles
     file_states: _FileStates
     refused_weakenings: list[str]
-    """The reasons why the YAML file was ignored. The list is empty if the file was used."""
+    """The reasons why the new configuration was ignored. The list is empty if that configuration was used."""
     weakenings_after_restart: list[str]
     """The weakenings that SIGHUP has accepted, but that apply only after a restart."""
 
@@ -193,7 +193,7 @@ class Reloader:
                 self._file_states = loaded.file_states
                 _log_changes(why, loaded.changes)
                 if loaded.refused_weakenings:
-                    _log_refused_weakenings(self._source, loaded.refused_weakenings)
+                    _log_refused_weakenings(self._app.config, self._source, loaded.refused_weakenings)
                 else:
                     self._weakenings_after_restart = loaded.weakenings_after_restart
                     ended = "needs_restart" if loaded.changes.restart else "done"
@@ -230,11 +230,11 @@ class Reloader:
             _refuse_lost_trust_store(former)
         new = _load(former, self._source)
         refused = []
-        if why != SIGNAL and self._source is not None:
-            refused = [each for each in weakenings_by_yaml(former, new) if each not in self._weakenings_after_restart]
+        if why != SIGNAL:
+            refused = [each for each in weakenings(former, new) if each not in self._weakenings_after_restart]
         if refused:
-            # Certificates must still be renewed and revoked, so the running configuration's files are read again.
-            new = _load(former, None)
+            # Certificates must still be renewed and revoked, so the reload continues with the running settings.
+            new = former
         outcome = changes(former, new)
         states = {file: before.get(file, state) for file, state in _file_states(outcome.config, self._source).items()}
         _refuse_pipes(watched_files(outcome.config, None))
@@ -245,7 +245,7 @@ class Reloader:
         security = SecurityFiles(outcome.config, former, keeps_login=keeps_login)
         if why == SIGNAL:
             self._warn_of_old_credentials()
-        return _Loaded(outcome, security, states, refused, weakenings_by_yaml(outcome.config, new))
+        return _Loaded(outcome, security, states, refused, list(weakenings(outcome.config, new)))
 
     def _warn_of_replaced_files(self, config: SidecarConfig, but: Iterable[Path] = ()) -> None:
         self._replaced = set(filter(_is_replaced_on_host, watched_files(config, self._source)))
@@ -395,12 +395,13 @@ def _log_failure(faults: str) -> None:
         log.error("reload failed, the previous configuration stays in use: %s", fault)
 
 
-def _log_refused_weakenings(source: Path | None, weakenings: list[str]) -> None:
+def _log_refused_weakenings(config: SidecarConfig, source: Path | None, refused: list[str]) -> None:
+    files = filter(None, (source, config.cluster.command_config))
     log.error(
         "%s is not applied, because it weakens security: %s. If the file is complete, send SIGHUP or restart the "
         "sidecar. Until then, the previous configuration stays in use, and its certificates and token are reloaded",
-        source,
-        "; ".join(weakenings),
+        " with ".join(map(str, files)),
+        "; ".join(refused),
     )
 
 

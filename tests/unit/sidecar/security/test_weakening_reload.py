@@ -1,11 +1,11 @@
-"""A reload that nobody has requested does not weaken security, because the YAML file may be half written."""
+"""A reload that nobody has requested does not weaken security, because a file may be half written."""
 
 from pathlib import Path
 
 import pytest
 
 from tests.support.certificates import Authority
-from tidegate.config.load import load_sidecar
+from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.reloading import SIGNAL, Reloader
 
@@ -24,17 +24,29 @@ LISTENER = """listeners:
 PROPERTIES = "  command_config: client.properties\n"
 TLS = "security.protocol=SSL\n"
 NO_HOSTNAME_CHECK = f"{TLS}ssl.endpoint.identification.algorithm=\n"
+CLIENT = "client.properties"
+LOGIN = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=ann\nsasl.password=first\n"
+CA = "ssl.ca.location=ca.pem\n"
+CERTIFICATE = "ssl.certificate.location=own.pem\n"
+both_ways = pytest.mark.parametrize(
+    "yaml", [None, f"{CLUSTER}{PROPERTIES}listeners: [{{identity: sidecar}}]\n"], ids=["option", "key"]
+)
 
 
 class Running:
     """Stands for a running sidecar, and records what its `Reloader` applies."""
 
     def __init__(self, text):
-        Path("sidecar.yaml").write_text(text)
-        self.config = load_sidecar("sidecar.yaml")
+        """`text` is the YAML file. With None, the sidecar is started with `--command-config`."""
+        source = None if text is None else Path("sidecar.yaml")
+        if source is None:
+            self.config = from_arguments(bootstrap="127.0.0.1:9", command_config=CLIENT, identity="sidecar")
+        else:
+            source.write_text(text)
+            self.config = load_sidecar(source)
         self.files = None
         self.counters = Counters()
-        self.reloader = Reloader(self, Path("sidecar.yaml"), self.counters)
+        self.reloader = Reloader(self, source, self.counters)
 
     def reconfigure(self, config, security):
         self.config, self.files = config, security
@@ -108,11 +120,69 @@ async def test_certificates_revocations_and_token_are_still_reloaded(start, auth
     assert sidecar.counters.reloads == {"refused": 3}
 
 
-@pytest.mark.parametrize("admin", [TOKEN, ""], ids=["same YAML", "weaker YAML"])
-async def test_change_of_the_properties_applies_even_if_it_weakens(start, admin):
+@both_ways
+@pytest.mark.parametrize(("half", "key"), [(LOGIN + CERTIFICATE, "ca_file"), (LOGIN + CA, "cert_file")])
+async def test_half_the_properties_apply_only_after_sighup(start, caplog, yaml, half, key):
+    save({CLIENT: LOGIN + CA + CERTIFICATE})
+    sidecar = start(yaml)
+    before = sidecar.config.cluster.security
+    await sidecar.notices({CLIENT: half})
+    assert (sidecar.config.cluster.security, sidecar.counters.reloads) == (before, {"refused": 1})
+    assert f"{CLIENT} is not applied, because it weakens security: cluster.security.ssl.{key} is off" in caplog.text
+    await sidecar.reloader.reload(SIGNAL)
+    assert getattr(sidecar.config.cluster.security.ssl, key) is None
+
+
+@both_ways
+async def test_no_beginning_of_the_properties_widens_the_trust(start, yaml):
+    whole = LOGIN + CA
+    save({CLIENT: whole})
+    sidecar = start(yaml)
+    for length in range(len(whole)):
+        await sidecar.notices({CLIENT: whole[:length]})
+        assert sidecar.config.cluster.security.ssl.ca_file == Path("ca.pem"), whole[:length]
+
+
+async def test_half_a_yaml_file_of_command_config_is_not_applied(start):
+    save({CLIENT: "protocol: SSL\nssl:\n  cert_file: own.pem\n  ca_file: ca.pem\n"})
+    sidecar = start(None)
+    await sidecar.notices({CLIENT: "protocol: SSL\nssl:\n  cert_file: own.pem\n"})
+    assert (sidecar.config.cluster.security.ssl.ca_file, sidecar.counters.reloads) == (Path("ca.pem"), {"refused": 1})
+
+
+@both_ways
+async def test_new_password_certificate_and_ca_apply_by_themselves(start, authority, yaml):
+    save({CLIENT: LOGIN + CA + CERTIFICATE})
+    sidecar = start(yaml)
+    own = authority.sign("second").both_file
+    replaced = f"ssl.ca.location={authority.ca_file}\nssl.certificate.location={own}\n"
+    await sidecar.notices({CLIENT: LOGIN.replace("first", "second") + replaced})
+    security = sidecar.config.cluster.security
+    assert (security.ssl.ca_file, security.ssl.cert_file) == (authority.ca_file, own)
+    assert (security.sasl.password_file.content, sidecar.counters.reloads) == (b"second", {"done": 1})
+
+
+async def test_refused_yaml_does_not_let_weaker_properties_in(start):
     sidecar = start(CLUSTER + PROPERTIES + TOKEN)
-    await sidecar.notices({"client.properties": NO_HOSTNAME_CHECK, "sidecar.yaml": CLUSTER + PROPERTIES + admin})
-    assert (sidecar.config.cluster.security.ssl.verify_hostname, sidecar.files.admin_token) == (False, "first")
+    await sidecar.notices({CLIENT: NO_HOSTNAME_CHECK, "sidecar.yaml": CLUSTER + PROPERTIES})
+    assert (sidecar.config.cluster.security.ssl.verify_hostname, sidecar.files.admin_token) == (True, "first")
+
+
+@both_ways
+async def test_running_ca_file_is_still_reloaded_after_a_refusal(start, authority, tmp_path, monkeypatch, yaml):
+    """The system trusts another CA than the properties. That CA is trusted only once it is in the running CA file."""
+    public = Authority(tmp_path, "public")
+    monkeypatch.setenv("SSL_CERT_FILE", str(public.ca_file))
+    save({CLIENT: LOGIN + CA})
+    sidecar = start(yaml)
+    await sidecar.notices({CLIENT: LOGIN})
+    assert trusted_names(sidecar) == ["authority"]
+    await sidecar.notices({"ca.pem": public.ca_file.read_text()})
+    assert (trusted_names(sidecar), sidecar.counters.reloads) == (["public"], {"refused": 2})
+
+
+def trusted_names(sidecar):
+    return [each["subject"][-1][0][1] for each in sidecar.files.access.context.get_ca_certs()]
 
 
 async def test_yaml_that_names_weaker_properties_is_not_applied(start):
