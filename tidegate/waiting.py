@@ -63,7 +63,7 @@ def wait(
 
     Raises:
         TimeoutError: a condition was still not met after `timeout_s`. The message says which.
-        ConnectionError: no broker responded. The message has the reason for each server.
+        ConnectionError: no broker or no controller responded. The message has the reasons.
         RuntimeError: the cluster offers the principal less than `require_guarantee`. Or it does not report the offsets
             of its metadata log, and the call has `effective=True` or names nothing else to check (`topics`, `brokers`
             or `require_guarantee`). The message has the remedies.

@@ -83,7 +83,7 @@ def wait(
     brokers will register, so pass that number with --brokers.
 
     The exit code is 1 if the wait times out, or if this cluster cannot confirm what you wait for. It is
-    3 if no broker responds.
+    3 if no broker or no controller responds.
 
     \b
     Example:

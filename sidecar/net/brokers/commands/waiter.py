@@ -150,7 +150,8 @@ async def wait_caught_up(
         interface: selects whether a remedy names options or Python arguments.
 
     Raises:
-        ClusterUnreachable: the cluster was still unreachable at the timeout, or retrying cannot help.
+        ClusterUnreachable: the brokers or the controllers were still unreachable at the timeout, or retrying cannot
+            help.
         GuaranteeTooLow: the cluster denies these credentials something that the confirmation needs.
         NotCaughtUp: any other condition was still unmet at the timeout.
     """
@@ -192,6 +193,20 @@ def no_response(client: ClusterClient) -> str:
     return unreached or f"the brokers respond, but the head of the metadata log was not found in time: {SUSPECTS}"
 
 
+def _unreachable_controllers(survey: Survey) -> ClusterUnreachable | None:
+    """Returns an error if the survey lacks the log head because no controller has responded, and otherwise None.
+
+    If no broker has reported a metadata offset, the controllers are not to blame. The brokers are then unreachable
+    themselves, or the cluster has no metadata log.
+    """
+    has_offsets = any(broker.offset is not None for broker in survey.brokers)
+    if not isinstance(survey.head, NoHead) or survey.head.refused or not has_offsets:
+        return None
+    unreached = [broker.fault() for broker in survey.brokers if not broker.answered]
+    lines = [f"the head of the metadata log is unknown: {survey.head.reason}", *unreached[:_CLAUSES_MAX]]
+    return ClusterUnreachable("\n".join(map(one_line, lines)))
+
+
 def _is_support_final(survey: Survey) -> bool:
     """Returns whether the guarantee level cannot improve with more waiting. That is the case if the cluster lacks a
     necessary feature, or denies a necessary permission.
@@ -204,7 +219,7 @@ class _Waiter:
     """Polls the cluster until the brokers have caught up, and remembers which conditions were unmet at the last poll.
 
     Attributes:
-        fault: the error, if the cluster was unreachable at the last poll.
+        fault: the error, if the brokers or the controllers were unreachable at the last poll.
         missing: the unmet conditions, if the cluster was reachable.
         node_ids: the live brokers.
     """
@@ -255,7 +270,7 @@ class _Waiter:
     async def _poll(self) -> float | None:
         """Checks the conditions once. Returns the pause before the next poll, or None if all conditions are met."""
         survey = await self._client.survey(self.rules.head)
-        self.fault = None
+        self.fault = _unreachable_controllers(survey)
         self.node_ids = tuple(broker.node_id for broker in survey.brokers)
         if len(self.node_ids) < (wanted := self._goal.brokers or 1):
             # `rules` gets no survey yet. The head that it takes later then includes all registrations, so each broker

@@ -1,5 +1,7 @@
 """In each world, the reports, the log and the client's error point to what is really wrong."""
 
+import asyncio
+
 import pytest
 
 from tests.support.simulated_time import at, in_simulated_time
@@ -16,7 +18,7 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.admin import reports
 from tidegate.sidecar.net.brokers.commands.waiter import wait_caught_up
-from tidegate.sidecar.survey import surveying
+from tidegate.sidecar.survey import ClusterUnreachable, NotCaughtUp, surveying
 
 DESCRIBE_CLUSTER = request(ApiKey.DESCRIBE_CLUSTER, 1, 7, {"endpoint_type": 1})
 BRIEF_HOLDS = {**NO_BARRIER, "wait_timeout_ms": 200, "on_timeout": "error"}
@@ -162,12 +164,29 @@ async def test_refused_token(network, cluster_id, carries_state, decision, endin
     )
 
 
+@pytest.mark.parametrize("goal", [{}, {"brokers": 3}, {"require_guarantee": "full"}], ids=str)
+@pytest.mark.parametrize("times_out", [False, True])
 @pytest.mark.parametrize("timeout_s", [0.5, 30])
 @in_simulated_time
-async def test_wait_with_dead_controllers(network, timeout_s):
+async def test_wait_with_dead_controllers(network, timeout_s, times_out, goal):
     cluster = await network.cluster(2)
     for broker in cluster.brokers.values():
-        ignore(broker, ApiKey.DESCRIBE_QUORUM)
+        if times_out:
+            amend(broker, ApiKey.DESCRIBE_QUORUM, error_code=ErrorCode.REQUEST_TIMED_OUT)
+        else:
+            ignore(broker, ApiKey.DESCRIBE_QUORUM)
     async with surveying([HostPort(*cluster.brokers[1].address)], ClusterSecurity()) as client:
-        with pytest.raises((ConnectionError, TimeoutError), match=f"the brokers respond, .*{SUSPECTS}"):
-            await wait_caught_up(client, topics=(), effective=False, timeout_s=timeout_s)
+        with pytest.raises(ClusterUnreachable, match=f"brokers? responds?, .*{SUSPECTS}"):
+            await wait_caught_up(client, topics=(), effective=False, timeout_s=timeout_s, **goal)
+
+
+@in_simulated_time
+async def test_wait_does_not_blame_controllers_that_have_returned(network):
+    cluster = await network.cluster(2)
+    handlers = {broker: dict(broker.handlers) for broker in cluster.brokers.values()}
+    for broker, working in handlers.items():
+        amend(broker, ApiKey.DESCRIBE_QUORUM, error_code=ErrorCode.REQUEST_TIMED_OUT)
+        asyncio.get_running_loop().call_later(25, broker.handlers.update, working)
+    async with surveying([HostPort(*cluster.brokers[1].address)], ClusterSecurity()) as client:
+        with pytest.raises(NotCaughtUp, match="only 2 of 3 brokers"):
+            await wait_caught_up(client, topics=(), effective=False, timeout_s=60, brokers=3)
