@@ -6,9 +6,10 @@ error message) for every error that it finds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
+from tidegate.config.faults import KeyPath
 from tidegate.config.rules import Violation, client_auth_faults, is_tls, needs_sasl, ssl_faults
 from tidegate.config.values import HostPort, may_collide
 
@@ -107,6 +108,34 @@ def backend_faults(config: BackendConfig) -> Iterator[Violation]:
     yield from _port_faults(config)
 
 
+def blank_faults(config: BackendConfig, nulls: Mapping[KeyPath, str]) -> Iterator[Violation]:
+    """Check that the file has the word `null` wherever a null silently gives up data or a security check. YAML also
+    reads a key without a value as null, and a template leaves such a key if its variable is not set.
+
+    Args:
+        nulls: see `Document.nulls`.
+    """
+    blanks = {path for path, text in nulls.items() if not text}
+    # A user who writes `~` may mean the home folder.
+    is_tilde = nulls.get(("data_dir",)) == "~" and _serves_other_machines(config)
+    if (("data_dir",) in blanks or is_tilde) and _local_controllers(config):
+        yield ("data_dir",), "has no value; name a folder, or write `data_dir: null` to keep everything only in memory"
+    if ("local",) in blanks and len(config.nodes) > 1:
+        yield ("local",), "has no value; list the nodes of this process, or write `local: null` to run all nodes here"
+    for section, ssl in (("quorum", config.quorum.ssl), ("security", config.security.ssl)):
+        if (at := (section, "ssl", "crl_file")) in blanks and ssl.ca_file is not None:
+            yield at, "has no value; name a file, or write `crl_file: null` to accept revoked certificates"
+
+
+def _local_controllers(config: BackendConfig) -> set[int]:
+    controllers = {node.id for node in config.nodes if "controller" in node.roles}
+    return controllers if config.local is None else controllers & set(config.local)
+
+
+def _serves_other_machines(config: BackendConfig) -> bool:
+    return any(node.listen is not None and not node.listen.is_loopback for node in config.nodes)
+
+
 def _exposed_controllers(config: BackendConfig) -> Iterator[Violation]:
     """If the nodes do not use TLS, check that every controller listens on a loopback address. On any other address, an
     attacker could connect and pretend to be a node.
@@ -123,17 +152,17 @@ def _exposed_controllers(config: BackendConfig) -> Iterator[Violation]:
 
 
 def _bypassed_logins(config: BackendConfig) -> Iterator[Violation]:
-    """Check that the nodes use TLS if they run in several processes, and the brokers have logins and an authorizer.
+    """Check that the nodes use TLS if they run in several processes, and the brokers have logins.
     Without TLS, a controller cannot tell a node from any other process on its machine.
     """
     security = config.security
     has_logins = security.protocol.startswith("SASL_") or security.client_auth != "none"
     has_remote_nodes = config.local is not None and any(node.id not in config.local for node in config.nodes)
-    if has_logins and security.authorizer != "none" and has_remote_nodes and config.quorum.ssl.cert_file is None:
+    if has_logins and has_remote_nodes and config.quorum.ssl.cert_file is None:
         yield (
             ("quorum", "ssl"),
-            "required if a cluster with logins and an authorizer runs in several processes, because any process on "
-            "this machine could change the ACLs at a controller's port without a login; set quorum.ssl and "
+            "required if a cluster with logins runs in several processes, because any process on this machine could "
+            "delete topics or change credentials at a controller's port without a login; set quorum.ssl and "
             "quorum.allowed_subjects, or remove `local` to run all nodes in one process",
         )
 
@@ -143,7 +172,7 @@ def _data_dir_faults(config: BackendConfig) -> Iterator[Violation]:
     cluster, the file must say explicitly that the metadata is kept only in memory.
     """
     controllers = {node.id for node in config.nodes if "controller" in node.roles}
-    local = controllers if config.local is None else controllers & set(config.local)
+    local = _local_controllers(config)
     if config.data_dir is not None or not local:
         return
     if local != controllers:
@@ -152,9 +181,7 @@ def _data_dir_faults(config: BackendConfig) -> Iterator[Violation]:
             "required if the controllers run in several processes, because a controller must remember its vote "
             "after a restart",
         )
-    elif "data_dir" not in config.model_fields_set and any(
-        node.listen is not None and not node.listen.is_loopback for node in config.nodes
-    ):
+    elif "data_dir" not in config.model_fields_set and _serves_other_machines(config):
         yield (
             ("data_dir",),
             "required if a broker listens on more than loopback, because a restart would lose all topics, ACLs and "

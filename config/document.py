@@ -48,6 +48,7 @@ class Document:
         faults: the errors, in the order of the document.
         faulty: the paths of the values that have an error. The path () means that the whole document is unusable.
         unbraced: the variable's name for each value that begins with `$NAME`. Without braces, it is not replaced.
+        nulls: the text of each value that is null, such as `null` or `~`. The text is empty for a key without a value.
         suspects: the keys that might be secrets because of a typing mistake. An example is `bc` in
             `{password: a,bc}` and in `bc: password`.
     """
@@ -58,6 +59,7 @@ class Document:
     faults: tuple[Fault, ...]
     faulty: frozenset[KeyPath]
     unbraced: Mapping[KeyPath, str] = field(default_factory=dict)
+    nulls: Mapping[KeyPath, str] = field(default_factory=dict)
     suspects: frozenset[KeyPath] = frozenset()
 
     def line(self, path: KeyPath) -> int:
@@ -125,6 +127,7 @@ def read_document(text: str, name: str, environment: Mapping[str, str]) -> Docum
         faults=tuple(reader.faults),
         faulty=frozenset(reader.faulty),
         unbraced=reader.unbraced,
+        nulls=reader.nulls,
         suspects=frozenset(reader.suspects),
     )
 
@@ -158,6 +161,7 @@ class _Reader:
     faults: list[Fault] = field(default_factory=list)
     faulty: set[KeyPath] = field(default_factory=set)
     unbraced: dict[KeyPath, str] = field(default_factory=dict)
+    nulls: dict[KeyPath, str] = field(default_factory=dict)
     suspects: set[KeyPath] = field(default_factory=set)
     _nodes: int = 0
 
@@ -244,6 +248,8 @@ class _Reader:
         if not event.implicit[0]:
             return text
         if text in _WORDS:
+            if _WORDS[text] is None:
+                self.nulls[path] = text
             return _WORDS[text]
         return int(text) if _INTEGER.fullmatch(text) else text
 

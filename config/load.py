@@ -142,9 +142,7 @@ def parse_backend(text: str, name: str, environment: Mapping[str, str] | None = 
 
     The arguments are the same as those of `parse_sidecar`.
     """
-    from tidegate.config.backend import BackendConfig
-
-    return _parse(BackendConfig, _document(text, name, environment))
+    return _parse_backend(_document(text, name, environment))
 
 
 def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
@@ -164,7 +162,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
         return cluster if "bootstrap_servers" in keys else cluster.model_copy(update={"bootstrap_servers": ()})
     document = _document(text_of(path, content), str(path))
     if _fits_better(BackendConfig, SidecarConfig, document):
-        return _parse(BackendConfig, document)
+        return _parse_backend(document)
     return _parse(SidecarConfig, document)
 
 
@@ -424,6 +422,16 @@ def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) 
                 reason = f"is a configuration for `{command} --config FILE`"
                 raise ConfigError([document.fault((), reason)]) from None
         raise
+
+
+def _parse_backend(document: Document) -> BackendConfig:
+    from tidegate.config.backend import BackendConfig
+    from tidegate.config.backend_rules import blank_faults
+
+    config = _parse(BackendConfig, document)
+    if faults := [document.fault(at, reason) for at, reason in blank_faults(config, document.nulls)]:
+        raise ConfigError(faults)
+    return config
 
 
 def _expand_homes(model: type[BaseModel], document: Document, around: KeyPath = ()) -> None:

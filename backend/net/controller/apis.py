@@ -7,8 +7,8 @@
 
 Only nodes may send the requests of the quorum and of brokers, and the principals in their forwarded requests are
 trusted: Kafka's ClusterAction on the cluster. Kafka's tools send the others with `--bootstrap-controller` (KIP-919), as
-the principal of their certificate. If the brokers have logins and an authorizer, a tool without a certificate is
-refused. This module calls the replica and the controller, and uses no socket.
+the principal of their certificate. If the brokers have logins, a tool without a certificate is refused. This module
+calls the replica and the controller, and uses no socket.
 """
 
 import asyncio
@@ -154,9 +154,8 @@ class ControllerApis:
         client is authorized.
         """
         api_key, access = header.api_key, self._reader(client).access
-        is_protected = self._security.has_logins and self._security.authorizer is not None
-        if is_protected and client.principal == ANONYMOUS and api_key != ApiKey.API_VERSIONS:
-            # An ACL for `User:*`, or `allow_everyone_if_no_acl_found`, is meant for clients that have logged in.
+        if self._security.has_logins and client.principal == ANONYMOUS and api_key != ApiKey.API_VERSIONS:
+            # Whatever the cluster allows everybody, with or without an authorizer, is meant for clients that log in.
             code = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
             return error_response(api_key, header.api_version, request, code, _NO_LOGIN)
         if api_key == ApiKey.DESCRIBE_CLUSTER and not access.allows_on_cluster(AclOperation.ALTER):

@@ -294,6 +294,49 @@ def test_empty_data_dir_does_not_mean_memory(line):
     assert "data_dir: " in fault
 
 
+@pytest.mark.parametrize(
+    ("text", "key"),
+    [
+        (EXPOSED + "data_dir: VALUE\n", "data_dir"),
+        (EXPOSED + "data_dir: VALUE # from a template\nlocal: [2]\n", "data_dir"),
+        (BOTH + "data_dir: VALUE\n", "data_dir"),
+        (BOTH + "local: VALUE\n", "local"),
+        (BOTH + NODE_TLS.replace("f}", "f, crl_file: VALUE}"), "quorum.ssl.crl_file"),
+        (
+            BOTH + "security: {protocol: SSL, client_auth: required, ssl: {ca_file: f, cert_file: f, crl_file: VALUE}}",
+            "security.ssl.crl_file",
+        ),
+    ],
+)
+def test_blank_value_does_not_give_up_data_or_a_check(text, key, tmp_path):
+    (fault,) = faults(text.replace("VALUE", ""))
+    assert fault.startswith(f"f.yaml:3: {key}: has no value; ")
+    assert f"write `{key.rpartition('.')[2]}: null`" in fault
+    assert parse_backend(text.replace("VALUE", "null"), "f.yaml", {}).nodes
+    (tmp_path / "f.yaml").write_text(text.replace("VALUE", ""))
+    with pytest.raises(ConfigError, match="has no value"):
+        load_any(tmp_path / "f.yaml")
+
+
+def test_tilde_does_not_mean_memory_for_other_machines():
+    (fault,) = faults(EXPOSED + "data_dir: ~\n")
+    assert "write `data_dir: null`" in fault
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        EXPOSED + "data_dir:\nlocal: [1]\n",
+        BOTH + "security:\nadmin:\n  bind:\nquorum:\n  ssl:\n    crl_file:\n",
+        BOTH + "local: ~\nsecurity: {protocol: SSL, ssl: {cert_file: f, key_password_file: , crl_file: }}\n",
+        'cluster_id: c\nlocal:\nnodes: [{id: 1, roles: "broker,controller", listen: "127.0.0.1:1", advertised_host: ,'
+        ' controller_listen: "127.0.0.1:2"}]',
+    ],
+)
+def test_blank_value_that_gives_up_nothing_is_accepted(text):
+    assert parse_backend(text, "f.yaml", {}).nodes
+
+
 def test_broker_alone_needs_no_data_dir():
     assert parse_backend(EXPOSED + "local: [1]\n", "f.yaml", {}).data_dir is None
 
@@ -307,16 +350,17 @@ def test_broker_alone_needs_no_data_dir():
         "protocol: SSL, ssl: {ca_file: f, cert_file: f}, client_auth: optional",
     ],
 )
-def test_several_processes_with_logins_and_an_authorizer_need_tls_between_nodes(logins, local):
-    protected = f"{BOTH}security: {{{logins}, authorizer: standard}}\n"
+@pytest.mark.parametrize("authorizer", ["none", "standard"])
+def test_several_processes_with_logins_need_tls_between_nodes(logins, local, authorizer):
+    protected = f"{BOTH}security: {{{logins}, authorizer: {authorizer}}}\n"
     (fault,) = faults(f"{protected}local: {local}\n")
-    assert "quorum.ssl: required if a cluster with logins and an authorizer runs in several processes" in fault
+    assert "quorum.ssl: required if a cluster with logins runs in several processes" in fault
     assert "set quorum.ssl and quorum.allowed_subjects, or remove `local`" in fault
     for accepted in (
         f"{protected}{NODE_TLS}local: {local}\n",
         protected,
         f"{protected}local: [1, 2]\n",
-        f"{BOTH}security: {{{logins}}}\nlocal: {local}\n",
+        f"{BOTH}security: {{protocol: SSL, ssl: {{cert_file: f}}}}\nlocal: {local}\n",
         f"{BOTH}security: {{authorizer: standard}}\nlocal: {local}\n",
     ):
         assert parse_backend(accepted, "f.yaml", {}).nodes

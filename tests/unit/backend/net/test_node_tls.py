@@ -168,15 +168,16 @@ async def test_controller_describes_itself_only_with_permission(tmp_path: Path) 
             assert response["error_code"] == ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
-async def test_controller_of_one_process_serves_nobody_who_bypasses_the_login(tmp_path):
-    security = "security: {protocol: SASL_PLAINTEXT, authorizer: standard, allow_everyone_if_no_acl_found: true}"
-    processes = Processes(tmp_path, security)
+@pytest.mark.parametrize("authorizer", ["none", "standard, allow_everyone_if_no_acl_found: true"])
+async def test_controller_of_one_process_serves_nobody_who_bypasses_the_login(tmp_path, authorizer):
+    processes = Processes(tmp_path, f"security: {{protocol: SASL_PLAINTEXT, authorizer: {authorizer}}}")
     async with (
         Backend(settings_of(processes.config("[1, 2]"))) as backend,
         await StateClient.open(processes.controller) as client,
     ):
         for api_key, version, body in (
             (ApiKey.CREATE_TOPICS, 7, create_topic("t")),
+            (ApiKey.DELETE_TOPICS, 5, {"topic_names": ["t"], "timeout_ms": 1000}),
             (ApiKey.CREATE_ACLS, 3, {"creations": [creation("t", "User:eve")]}),
             (ApiKey.DESCRIBE_ACLS, 3, acl_filter()),
             (ApiKey.DESCRIBE_CLUSTER, 2, {"endpoint_type": 2}),
