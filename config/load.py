@@ -339,6 +339,7 @@ def from_arguments(
     command_config: str | Path | None = None,
     level: str | None = None,
     write_barrier: str | None = None,
+    wait_timeout_ms: int | None = None,
     identity: str | None = None,
     address_map: Sequence[str] = (),
     command: Sequence[str] = (),
@@ -354,6 +355,7 @@ def from_arguments(
         command_config: a file in one of the formats that `read_command_config` reads.
         level: `consistency.level`.
         write_barrier: `consistency.write_barrier`.
+        wait_timeout_ms: `consistency.wait_timeout_ms`.
         identity: the listener's key `identity`.
         address_map: entries of the form `ADVERTISED=DIALLED`. The default is the address map in `command_config`.
         command: the command line of the application that Tidegate runs.
@@ -385,7 +387,7 @@ def from_arguments(
     tree: dict[str, Any] = {"cluster": cluster, "listeners": [listener]}
     if admin is not None:
         tree["admin"] = {"bind": admin}
-    consistency = {"level": level, "write_barrier": write_barrier}
+    consistency = {"level": level, "write_barrier": write_barrier, "wait_timeout_ms": wait_timeout_ms}
     tree["consistency"] = {key: value for key, value in consistency.items() if value is not None}
     config, violations = validate(SidecarConfig, tree)
     if identity is None and (unasked := (("listeners", 0, "identity"), NEEDS_SIDECAR_IDENTITY)) in violations:

@@ -1,4 +1,4 @@
-"""Defines the type of the option `--timeout` of the commands `run` and `wait`."""
+"""Defines the type of options that take a duration, such as `--timeout`."""
 
 from __future__ import annotations
 

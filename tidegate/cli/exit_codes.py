@@ -13,6 +13,12 @@ UNREACHABLE: Final = 3
 """The cluster or sidecar is unreachable."""
 UNCONFIRMED: Final = 4
 """The COMMAND of `tidegate run -- COMMAND` has succeeded, but some brokers may lack its metadata changes."""
+NOT_STARTED: Final = 125
+"""`tidegate run -- COMMAND` has failed before it started COMMAND. `env`, `timeout` and `docker run` use the same code.
+
+It replaces `NO` and `USAGE`, which a script would take for COMMAND's own result. For example,
+`terraform plan -detailed-exitcode` exits with 2 if it has succeeded and found changes.
+"""
 COMMAND_NOT_EXECUTABLE: Final = 126
 COMMAND_NOT_FOUND: Final = 127
 """`tidegate run -- COMMAND` did not find COMMAND. Shells use the same codes, 126 and 127."""

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from tidegate.cli.exit_codes import USAGE
+from tidegate.cli.exit_codes import NOT_STARTED, USAGE
 from tidegate.runtime.printable import printable_streams
 
 COMMANDS: Final[Mapping[str, str]] = {
@@ -29,6 +29,8 @@ COMMANDS: Final[Mapping[str, str]] = {
 
 A command's module and function have the command's name. For example, `run` is `tidegate.cli.run.run`.
 """
+ERROR_EXIT_CODE: Final = "tidegate.error_exit_code"
+"""A key of click's `Context.meta`. A command sets it to choose the exit code for usage and configuration errors."""
 
 
 class LazyGroup(click.Group):
@@ -51,6 +53,19 @@ class LazyGroup(click.Group):
         with formatter.section("Commands"):
             formatter.write_dl(list(COMMANDS.items()))
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parses the options before the command's name. If they are invalid, and `run -- COMMAND` follows, the exit
+        code is `NOT_STARTED`.
+        """
+        is_run_with_command = "--" in args and "run" in args[: args.index("--")]
+        try:
+            return super().parse_args(ctx, args)
+        except click.UsageError as error:
+            if not is_run_with_command:
+                raise
+            error.show()
+            ctx.exit(NOT_STARTED)
+
     def invoke(self, ctx: click.Context) -> Any:
         """Runs the command, and escapes control characters in its output.
 
@@ -65,12 +80,12 @@ class LazyGroup(click.Group):
                 return super().invoke(ctx)
             except ConfigError as error:
                 click.echo(error, err=True)
-                ctx.exit(USAGE)
+                ctx.exit(ctx.meta.get(ERROR_EXIT_CODE, USAGE))
             except click.ClickException as error:
                 # The message can quote a file's name or content, so print it while control characters are still
                 # escaped.
                 error.show()
-                ctx.exit(error.exit_code)
+                ctx.exit(ctx.meta.get(ERROR_EXIT_CODE, error.exit_code))
 
 
 def _print_version(ctx: click.Context, _option: click.Parameter, requested: bool) -> None:

@@ -9,6 +9,6 @@ from tidegate.runtime.required_guarantee import REQUIRABLE
 require_guarantee_option = click.option(
     "--require-guarantee",
     type=click.Choice(REQUIRABLE, case_sensitive=False),
-    help="Exit with 1 unless Tidegate can give at least this guarantee on the cluster. `degraded` needs brokers that "
+    help="Fail unless Tidegate can give at least this guarantee on the cluster. `degraded` needs brokers that "
     "report their metadata offsets, and `full` also needs the permission Describe on the cluster.",
 )

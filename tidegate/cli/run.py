@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 import click
@@ -10,15 +11,54 @@ import click
 from tidegate.cli.cluster_options import BOOTSTRAP_NAMES, command_config_option, map_address_option
 from tidegate.cli.config_file import load_for_server
 from tidegate.cli.duration import Duration
+from tidegate.cli.exit_codes import NOT_STARTED
+from tidegate.cli.group import ERROR_EXIT_CODE
 from tidegate.cli.guarantee_option import require_guarantee_option
 from tidegate.cli.paths import PATH
 from tidegate.cli.sidecar_options import identity_option, level_option, write_barrier_option
+from tidegate.config.keys import key_at
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.runtime.stderr_queue import queued_stderr
 
 
-@click.command()
+class _Run(click.Command):
+    """The click command `run`. Its usage and configuration errors exit with `NOT_STARTED`, unless the command line
+    clearly has no COMMAND.
+    """
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Chooses the exit code for errors, and then parses the arguments."""
+        if self._may_have_command(args):
+            ctx.meta[ERROR_EXIT_CODE] = NOT_STARTED
+        return super().parse_args(ctx, args)
+
+    def _may_have_command(self, args: list[str]) -> bool:
+        """Returns whether the arguments have `--`, or a word that is neither an option nor a known option's value."""
+        with_value = {name for option in self.params if isinstance(option, click.Option) for name in option.opts}
+        return "--" in args or any(
+            not word.startswith("-") and previous not in with_value for previous, word in pairwise(["", *args])
+        )
+
+
+def _as_wait_timeout_ms(ctx: click.Context, param: click.Parameter, duration_s: float | None) -> int | None:
+    """Converts the value of `--wait-timeout` to milliseconds, and checks it against the range of its key.
+
+    The key's own error message would mislead, because a number without a unit means seconds here.
+    """
+    if duration_s is None:
+        return None
+    key = key_at(SidecarConfig, ("consistency", "wait_timeout_ms"))
+    assert key is not None
+    assert key.bounds is not None
+    min_ms, max_ms = key.bounds
+    duration_ms = round(duration_s * 1000)
+    if not min_ms <= duration_ms <= max_ms:
+        raise click.BadParameter(f"must be from {min_ms}ms to {max_ms // 1000}s; a number without a unit means seconds")
+    return duration_ms
+
+
+@click.command(cls=_Run)
 @click.option(
     "--config",
     "config_file",
@@ -49,6 +89,14 @@ from tidegate.runtime.stderr_queue import queued_stderr
 )
 @level_option
 @write_barrier_option
+@click.option(
+    "--wait-timeout",
+    "wait_timeout_ms",
+    type=Duration(),
+    callback=_as_wait_timeout_ms,
+    help="How long a request may wait for a late broker, such as 10s. This sets consistency.wait_timeout_ms, and does "
+    "not change the final wait after COMMAND.  [default: 3s]",
+)
 @identity_option
 @click.option(
     "--brokers",
@@ -76,6 +124,7 @@ def run(
     admin: str | None,
     level: str | None,
     write_barrier: str | None,
+    wait_timeout_ms: int | None,
     identity: str | None,
     brokers: int | None,
     timeout_s: float | None,
@@ -100,6 +149,7 @@ def run(
     arguments. The command starts when the cluster responds, and when --brokers and --require-guarantee
     are met. `run` exits with the command's exit code, after every live broker has applied the
     command's changes. If the command has succeeded, but that cannot be confirmed, `run` exits with 4.
+    If the command was not started, `run` exits with 125, or with 3 if the cluster is unreachable.
 
     \b
     Example:
@@ -113,6 +163,7 @@ def run(
         "--admin": admin,
         "--level": level,
         "--write-barrier": write_barrier,
+        "--wait-timeout": wait_timeout_ms,
         "--identity": identity,
         "--map-address": address_map or None,
         "--command-config": command_config,
@@ -137,6 +188,7 @@ def run(
         command_config=command_config,
         level=level,
         write_barrier=write_barrier,
+        wait_timeout_ms=wait_timeout_ms,
         identity=identity,
         address_map=address_map,
         command=command,

@@ -23,7 +23,16 @@ import uvloop
 
 from tidegate import child_sidecar
 from tidegate.child_sidecar.starting import serve_until, why_no_login, why_unconfirmed
-from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, DONE, NO, UNCONFIRMED, UNREACHABLE, USAGE
+from tidegate.cli.exit_codes import (
+    COMMAND_NOT_EXECUTABLE,
+    COMMAND_NOT_FOUND,
+    DONE,
+    NO,
+    NOT_STARTED,
+    UNCONFIRMED,
+    UNREACHABLE,
+    USAGE,
+)
 from tidegate.cli.run_signals import exit_like_child, release_input_and_output, run_child
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import SidecarConfig
@@ -70,6 +79,8 @@ def run_command(command: Sequence[str], start: Start) -> int:
         bootstrap = reports.readline().strip()
         if not bootstrap:
             code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+            if code in (NO, USAGE):
+                return NOT_STARTED
             return code if code > 0 else UNREACHABLE
         sidecar = _SidecarProcess(pid, ours)
         code = run_child(partial(_exec_command, command, bootstrap), sidecar.record_child_exit)

@@ -154,7 +154,7 @@ def overdue_line(node_ids: Sequence[NodeId], wait_ms: int) -> str:
     return (
         f"More than {wait_ms / 1000:g} s behind: {broker_names(node_ids)}. "
         "By default, the sidecar stops waiting for a broker after that time. "
-        "If such delays are normal on your cluster, raise consistency.wait_timeout_ms."
+        "If such delays are normal on your cluster, raise consistency.wait_timeout_ms (run --wait-timeout)."
     )
 
 

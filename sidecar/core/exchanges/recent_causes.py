@@ -34,7 +34,7 @@ def login_advice(read: RecentRead | None) -> str:
     return (
         ". To let the sidecar route such reads to another broker, give the sidecar the client's SCRAM user and "
         "mechanism, or use PLAIN, OAUTHBEARER or --identity sidecar. Otherwise fix the late broker, or set "
-        "consistency.wait_timeout_ms above its lag"
+        "consistency.wait_timeout_ms (--wait-timeout) above its lag"
     )
 
 

@@ -142,7 +142,7 @@ def test_status(admins, login, required, is_met):
     [
         pytest.param("permitted", "full", 0, marks=pytest.mark.ci),
         pytest.param("refused head", "degraded", 0, marks=pytest.mark.ci),
-        pytest.param("refused head", "full", 1, marks=pytest.mark.slow),
+        pytest.param("refused head", "full", 125, marks=pytest.mark.slow),
         pytest.param("rejected", "full", 3, marks=pytest.mark.ci),
     ],
 )

@@ -209,7 +209,7 @@ def test_a_command_that_cannot_start_has_the_exit_code_of_a_shell(cluster, tmp_p
 
 def test_the_command_does_not_run_without_its_sidecar(cluster):
     code, out, errors = ended(started("--bootstrap", cluster.bootstrap, "--level", "high", "--", "echo", "ran"))
-    assert (code, out, errors.count("--level")) == (2, "", 1)
+    assert (code, out, errors.count("--level")) == (125, "", 1)
 
 
 @pytest.mark.parametrize("identity", ["client", "sidecar"])
@@ -231,5 +231,5 @@ def test_properties_from_a_pipe_are_read_once(cluster):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         options = ("--command-config", "/dev/stdin", "--listen", f"127.0.0.1:{taken.getsockname()[1]}")
         code, _, errors = ended(started(*options, "--", "true"), f"bootstrap.servers={cluster.bootstrap}")
-    assert code == 2
+    assert code == 125
     assert "Address already in use" in errors

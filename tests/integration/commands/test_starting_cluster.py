@@ -85,7 +85,7 @@ def test_run_waits_longer_than_thirty_seconds_by_default(half_started):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("server", "options", "code", "text"),
-    [(0, ["--brokers", "2"], 1, "only 1 of 2 brokers"), (1, ["--brokers", "2"], 3, "refused"), (1, [], 3, "refused")],
+    [(0, ["--brokers", "2"], 125, "only 1 of 2 brokers"), (1, ["--brokers", "2"], 3, "refused"), (1, [], 3, "refused")],
 )
 def test_run_does_not_start_the_command_after_its_timeout(half_started, server, options, code, text):
     done = run("--bootstrap", half_started.bootstrap.split(",")[server], *options, "--timeout", "2s", "--", "echo")

@@ -15,6 +15,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.waiting import PATIENCE_S
 from tidegate.cli.group import tidegate
+from tidegate.sidecar.core_settings import gate_settings
 
 ROOT = Path(__file__).parents[3]
 
@@ -57,6 +58,62 @@ def test_errors_of_a_file_have_line_numbers(tmp_path: Path) -> None:
     path.write_text("cluster:\n  bootstrap_servers: [9092]\n")
     result = run("--config", str(path))
     assert (result.exit_code, result.stderr) == (2, f"{path}:2: cluster.bootstrap_servers[0]: must be HOST:PORT\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ("run -- terraform plan", 125),
+        ("run --bootstrap 127.0.0.1:9 terraform plan -detailed-exitcode", 125),
+        ("run --bootstrap=127.0.0.1:9 terraform -chdir=a plan", 125),
+        ("run --bootstrp 127.0.0.1:9 -- terraform", 125),
+        ("run --bootstrap 127.0.0.1:9 --timeout -- terraform", 125),
+        ("run --bootstrap 127.0.0.1:9 --brokers 0 -- terraform", 125),
+        ("run --bootstrap 127.0.0.1:9 --brokers 3 --", 125),
+        ("run --config a --level session -- terraform", 125),
+        ("--bootstrap 127.0.0.1:9 run -- terraform", 125),
+        ("run --bootstrap 127.0.0.1:9 --verbose", 2),
+        ("run --bootstrap-server 127.0.0.1:9 --brokers 3", 2),
+        ("run --bootstrap=127.0.0.1:9 --timeout=never", 2),
+        ("run --bootstrap", 2),
+        ("--bootstrap 127.0.0.1:9 run", 2),
+        ("wait --bootstrap 127.0.0.1:9 -- terraform", 2),
+    ],
+)
+def test_usage_error_exits_with_125_unless_there_is_clearly_no_command(line: str, code: int) -> None:
+    result = CliRunner().invoke(tidegate, line.split())
+    assert (result.exit_code, "Error: " in result.stderr) == (code, True)
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ((), (3000, 20_000)),
+        (("--wait-timeout", "3s"), (3000, None)),
+        (("--wait-timeout", "1.001"), (1001, None)),
+        (("--wait-timeout", "100ms"), (100, None)),
+        (("--wait-timeout", "5m"), (300_000, None)),
+    ],
+)
+def test_wait_timeout_acts_like_its_key(options, expected, monkeypatch):
+    configs = []
+    monkeypatch.setattr("tidegate.sidecar.process.run", lambda config, _file: configs.append(config) or 0)
+    assert run("--bootstrap", "127.0.0.1:9", *options).exit_code == 0
+    settings = gate_settings(configs[0])
+    assert (settings.wait_timeout_ms, settings.busy_timeout_ms) == expected
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (("--bootstrap", "127.0.0.1:9", "--wait-timeout", "5000"), "must be from 100ms to 300s"),
+        (("--bootstrap", "127.0.0.1:9", "--wait-timeout", "99ms"), "must be from 100ms to 300s"),
+        (("--config", "x", "--wait-timeout", "5s"), "--wait-timeout cannot be combined with --config"),
+    ],
+)
+def test_invalid_wait_timeout(options, message):
+    result = run(*options)
+    assert (result.exit_code, message in result.stderr) == (2, True)
 
 
 class Process:
