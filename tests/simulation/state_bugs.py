@@ -10,7 +10,7 @@ from functools import partial
 from tests.simulation.bugs import bug
 from tests.simulation.scenario import STATE_SEEDS, Kind
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.older_objects import RULES
+from tidegate.sidecar.core.cluster.checks.write_table import WRITES
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.valid_checks import ValidChecks
@@ -46,7 +46,8 @@ def _silent_broker(patch):
 
 
 def _let_older_objects_pass(patch, api_key):
-    patch.setitem(RULES, api_key, RULES[api_key]._replace(to_replace=None))
+    row = WRITES[api_key]
+    patch.setitem(WRITES, api_key, row._replace(rule=row.rule._replace(to_replace=None)))
 
 
 @state_bug("the log of a deleted topic confirms the new topic", Kind.CALM, HELD, **OVERLAPPING)

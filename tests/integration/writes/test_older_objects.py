@@ -28,7 +28,7 @@ from tests.support.sidecar import PATIENT, SidecarProcess
 from tests.support.waiting import PATIENCE_S
 from tests.support.workload.spread import login_settings
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.older_objects import RULES
+from tidegate.sidecar.core.cluster.checks.write_table import WRITES
 
 pytestmark = pytest.mark.kafka
 
@@ -216,6 +216,6 @@ def test_writes_add_the_records_that_the_rule_counts(cluster):
             before = cluster.head().offset
             response = ask(api_key, version, request)
             added.append(cluster.head().offset - before)
-            assert sum(RULES[api_key].records(request, response).values()) == records
+            assert sum(WRITES[api_key].rule.records(request, response).values()) == records
         rounds.append(added)
     assert list(map(min, *rounds)) == [records for _, records in writes_of("")]

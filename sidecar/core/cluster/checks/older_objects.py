@@ -11,7 +11,8 @@ sidecar to other objects. There are two kinds of earlier states:
 - The broker had applied the log up to some offset. An older object must have been replaced after this offset.
 - The broker lacked the written objects. An older object must also have been created afterwards.
 
-`RULES` has the numbers for each kind of write. `test_older_objects.py` tries them on all short logs.
+A `Rule` has the numbers for one kind of write, and `write_table` says which API has which `Rule`.
+`test_older_objects.py` tries the numbers on all short logs.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -211,21 +212,19 @@ def _lacks_credentials(request: Body) -> list[Describe]:
     return [Describe(ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, {"users": users}, judge)] if is_checked else []
 
 
-RULES: Final[Mapping[int, Rule]] = {
-    # An older topic needs its deletion. To come and go, it also needs a record of its own and one for a partition.
-    ApiKey.CREATE_TOPICS: Rule(_created_topics, to_replace=1, lookups=_lacks_topics, to_come_and_go=3),
-    # A topic never loses partitions, so an older log belongs to a topic that was deleted and created again.
-    ApiKey.CREATE_PARTITIONS: Rule(_created_partitions, to_replace=3),
-    # The checks of a deletion find nothing. An image adds only the objects that it contains, so the object stays gone.
-    ApiKey.DELETE_TOPICS: Rule(_deleted_topics),
-    ApiKey.DELETE_ACLS: Rule(_deleted_acls),
-    # An older ACL needs its deletion, and either its own creation or that of the new ACL.
-    ApiKey.CREATE_ACLS: Rule(
-        _created_acls, only_if_absent=True, to_replace=2, lookups=_lacks_acls, to_come_and_go=2, looks_at_image=False
-    ),
-    # A new password replaces the old one without a deletion, and may keep the salt.
-    ApiKey.ALTER_USER_SCRAM_CREDENTIALS: Rule(
-        _credentials, only_if_absent=True, to_replace=0, lookups=_lacks_credentials, to_come_and_go=1
-    ),
-}
-"""Maps the API key of a write to its `Rule`. With the log head, only offsets confirm a write that has no `Rule`."""
+# The rules
+
+CREATED_TOPICS: Final = Rule(_created_topics, to_replace=1, lookups=_lacks_topics, to_come_and_go=3)
+"""An older topic needs its deletion. To come and go, it also needs a record of its own and one for a partition."""
+CREATED_PARTITIONS: Final = Rule(_created_partitions, to_replace=3)
+"""A topic never loses partitions, so an older log belongs to a topic that was deleted and created again."""
+DELETED_TOPICS: Final = Rule(_deleted_topics)
+"""The checks of a deletion find nothing. An image adds only the objects that it contains, so the topic stays gone."""
+DELETED_ACLS: Final = Rule(_deleted_acls)
+"""A deleted ACL stays gone, for the same reason as in `DELETED_TOPICS`."""
+CREATED_ACLS: Final = Rule(
+    _created_acls, only_if_absent=True, to_replace=2, lookups=_lacks_acls, to_come_and_go=2, looks_at_image=False
+)
+"""An older ACL needs its deletion, and either its own creation or that of the new ACL."""
+CREDENTIALS: Final = Rule(_credentials, only_if_absent=True, to_replace=0, lookups=_lacks_credentials, to_come_and_go=1)
+"""A new password replaces the old one without a deletion, and may keep the salt."""

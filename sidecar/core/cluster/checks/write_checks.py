@@ -1,8 +1,9 @@
 """Defines the checks for each kind of metadata write. A check is a request that asks a broker for the written object,
 together with a function that decides from the response whether the broker has the write.
 
-`WRITES` has a row for each kind of write, which builds the checks from the write's request and response. An older
-object of the same name may pass a check too. `older_objects` decides when that is ruled out.
+Each kind of write has a function here, which builds the checks from the write's request and response. `write_table`
+says which function belongs to which API. An older object of the same name may pass a check too. `older_objects` decides
+when that is ruled out.
 
 This module knows nothing of connections, principals or time. `sidecar.core.routing.writes.broker_checks` sends the
 checks.
@@ -87,7 +88,7 @@ FurtherChecks = Callable[[Broker, bool], list[Describe]]
 
 Its arguments are a broker at which the write is visible, and whether that broker reports a metadata offset.
 """
-_Checks = Iterator[Check]
+Checks = Iterator[Check]
 _InEffect = Callable[[Body], FurtherChecks]
 
 _NO_ID: Final = bytes(16)
@@ -178,7 +179,7 @@ def _free_name_checks(metadata: Body) -> FurtherChecks:
     return checks
 
 
-def _topics(judges: Mapping[str, Callable[[Body], CheckResult]], in_effect: _InEffect = _log_checks) -> _Checks:
+def _topics(judges: Mapping[str, Callable[[Body], CheckResult]], in_effect: _InEffect = _log_checks) -> Checks:
     """Yields a check that sends a Metadata request and tests each topic in the response. ``judges`` maps each topic
     name to the function that tests the topic.
 
@@ -211,7 +212,8 @@ def _has_partitions(result: Body, count: int, topic: Body, *, is_extended: bool 
     return _result_of_error(topic) or _shown_if(is_complete and not _has_different_id(result, topic))
 
 
-def _created_topics(request: Body, response: Body) -> _Checks:
+def created_topics(request: Body, response: Body) -> Checks:
+    """Yields the checks of a CreateTopics request."""
     counts = {topic["name"]: max(topic["num_partitions"], len(topic["assignments"])) for topic in request["topics"]}
     judges = {}
     for result in response["topics"]:
@@ -221,14 +223,17 @@ def _created_topics(request: Body, response: Body) -> _Checks:
     return _topics(judges)
 
 
-def _created_partitions(request: Body, response: Body) -> _Checks:
+def created_partitions(request: Body, response: Body) -> Checks:
+    """Yields the checks of a CreatePartitions request."""
     counts = {topic["name"]: topic["count"] for topic in request["topics"]}
     results = [each for each in response["results"] if was_written(each, ErrorCode.INVALID_PARTITIONS)]
     is_extended = partial(_has_partitions, is_extended=True)
     return _topics({each["name"]: partial(is_extended, each, counts.get(each["name"], 1)) for each in results})
 
 
-def _deleted_topics(request: Body, response: Body) -> _Checks:
+def deleted_topics(request: Body, response: Body) -> Checks:
+    """Yields the checks of a DeleteTopics request."""
+
     def is_gone(result: Body, topic: Body) -> CheckResult:
         if topic["error_code"] == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return CheckResult.SHOWN
@@ -238,7 +243,7 @@ def _deleted_topics(request: Body, response: Body) -> _Checks:
     return _topics({each["name"]: partial(is_gone, each) for each in results if each["name"]}, _free_name_checks)
 
 
-def _partitions(judges: Mapping[str, Mapping[int, Callable[[Body], CheckResult]]]) -> _Checks:
+def _partitions(judges: Mapping[str, Mapping[int, Callable[[Body], CheckResult]]]) -> Checks:
     """Yields a check that sends a Metadata request and tests individual partitions in the response.
     ``judges[topic][index]`` is the function that tests one partition.
 
@@ -255,7 +260,9 @@ def _partitions(judges: Mapping[str, Mapping[int, Callable[[Body], CheckResult]]
     return _topics({name: judge for name in judges if judges[name]})
 
 
-def _elections(request: Body, response: Body) -> _Checks:
+def elections(request: Body, response: Body) -> Checks:
+    """Yields the checks of an ElectLeaders request."""
+
     def is_elected(partition: Body) -> CheckResult:
         replicas, is_unclean = partition["replica_nodes"], request.get("election_type")
         return _shown_if(partition["leader_id"] in (replicas if is_unclean else replicas[:1]))
@@ -270,7 +277,9 @@ def _elections(request: Body, response: Body) -> _Checks:
     )
 
 
-def _reassignments(request: Body, response: Body) -> _Checks:
+def reassignments(request: Body, response: Body) -> Checks:
+    """Yields the checks of an AlterPartitionReassignments request."""
+
     def is_assigned(target: list[int] | None, partition: Body) -> CheckResult:
         replicas = partition["replica_nodes"]
         if target is None or set(target) < set(replicas):
@@ -305,7 +314,8 @@ _SOURCE_OF_ALL_BROKERS: Final = 3
 _SET, _DELETE, _APPEND, _SUBTRACT = range(4)
 
 
-def _configs(request: Body, response: Body, *, replaces_all: bool) -> _Checks:
+def configs(request: Body, response: Body, *, replaces_all: bool) -> Checks:
+    """Yields the checks of an AlterConfigs request if ``replaces_all``, and of IncrementalAlterConfigs otherwise."""
     written = {(each["resource_type"], each["resource_name"]) for each in filter(was_written, response["responses"])}
     for resource in request["resources"]:
         kind, name = resource["resource_type"], resource["resource_name"]
@@ -368,7 +378,9 @@ def _parsed(value: str) -> list[str | Decimal]:
     return [parsed(item.strip()) for item in value.split(",") if item.strip()]
 
 
-def _quotas(request: Body, response: Body) -> _Checks:
+def quotas(request: Body, response: Body) -> Checks:
+    """Yields the checks of an AlterClientQuotas request."""
+
     def entity(entry: Body) -> frozenset[tuple[str, str | None]]:
         return frozenset((part["entity_type"], part["entity_name"]) for part in entry["entity"])
 
@@ -416,7 +428,8 @@ def acl_filter(acl: Body) -> Body:
     return {name: acl[its] for name, its in _ACL_FIELDS.items() if its in acl}
 
 
-def _created_acls(request: Body, response: Body) -> _Checks:
+def created_acls(request: Body, response: Body) -> Checks:
+    """Yields the checks of a CreateAcls request."""
     for acl, result in zip(request["creations"], response["results"], strict=False):
         if was_written(result):
             wanted = acl_filter(acl)
@@ -425,7 +438,8 @@ def _created_acls(request: Body, response: Body) -> _Checks:
             )
 
 
-def _deleted_acls(request: Body, response: Body) -> _Checks:
+def deleted_acls(request: Body, response: Body) -> Checks:
+    """Yields the checks of a DeleteAcls request."""
     for acls, result in zip(request["filters"], response["filter_results"], strict=False):
         if was_written(result):
             gone = {name: acls[name] for name in _ACL_FIELDS if name in acls}
@@ -434,7 +448,8 @@ def _deleted_acls(request: Body, response: Body) -> _Checks:
             )
 
 
-def _credentials(request: Body, response: Body) -> _Checks:
+def credentials(request: Body, response: Body) -> Checks:
+    """Yields the checks of an AlterUserScramCredentials request."""
     users = dict.fromkeys(result["user"] for result in filter(was_written, response["results"]))
     changes = [change for change in (*request["deletions"], *request["upsertions"]) if change["name"] in users]
 
@@ -453,11 +468,13 @@ def _credentials(request: Body, response: Body) -> _Checks:
         yield BeginLogin(mechanism, change["name"], change["salt"], change["iterations"]) if mechanism else None
 
 
-def _has_a_login_for_each(request: Body) -> bool:
+def has_a_login_for_each(request: Body) -> bool:
+    """Returns whether `credentials` checks each change of an AlterUserScramCredentials request with a login."""
     return not request["deletions"] and len(request["upsertions"]) <= _LOGINS_MAX
 
 
-def _token(request: Body, response: Body) -> _Checks:
+def token(request: Body, response: Body) -> Checks:
+    """Yields the check of a request that creates, renews or expires a delegation token."""
     hmac = request.get("hmac") or response.get("hmac")
     expiry_ms = None if request.get("expiry_time_period_ms", 0) < 0 else response["expiry_timestamp_ms"]
 
@@ -472,7 +489,8 @@ def _token(request: Body, response: Body) -> _Checks:
 # Features, brokers and controllers
 
 
-def _features(request: Body, response: Body) -> _Checks:
+def features(request: Body, response: Body) -> Checks:
+    """Yields the check of an UpdateFeatures request."""
     failed = {result["feature"] for result in response.get("results", ()) if not was_written(result)}
     updates = [update for update in request["feature_updates"] if update["feature"] not in failed]
 
@@ -486,53 +504,8 @@ def _features(request: Body, response: Body) -> _Checks:
         yield Describe(ApiKey.API_VERSIONS, {"client_software_name": "tidegate", "client_software_version": "0"}, judge)
 
 
-def _never_shown(request: Body, response: Body) -> _Checks:
+def never_shown(request: Body, response: Body) -> Checks:
+    """Yields None for a write that no request can check, or nothing if the write has failed."""
     # Many responses have an error code only for each item. Any of these items may have been written.
     if "error_code" not in response or was_written(response):
         yield None
-
-
-class Row(NamedTuple):
-    """Says how to check one kind of write. It is a row of the table `WRITES`.
-
-    Attributes:
-        checks: takes the write's request and response, and yields the checks. The write is visible at a broker that
-            passes all of them, in this order.
-        shows_effect: takes the write's request, and returns whether a broker that passes the checks has also applied
-            the write. None if the checks never confirm that, because the change is visible before it is applied, or
-            cannot be checked at all.
-    """
-
-    checks: Callable[[Body, Body], _Checks]
-    shows_effect: Callable[[Body], bool] | None = None
-
-
-def _always(request: Body) -> bool:
-    return True
-
-
-WRITES: Final[Mapping[int, Row]] = {
-    ApiKey.CREATE_TOPICS: Row(_created_topics, _always),
-    ApiKey.CREATE_PARTITIONS: Row(_created_partitions, _always),
-    ApiKey.DELETE_TOPICS: Row(_deleted_topics, _always),
-    ApiKey.ELECT_LEADERS: Row(_elections),
-    ApiKey.ALTER_PARTITION_REASSIGNMENTS: Row(_reassignments),
-    ApiKey.ALTER_CONFIGS: Row(partial(_configs, replaces_all=True)),
-    ApiKey.INCREMENTAL_ALTER_CONFIGS: Row(partial(_configs, replaces_all=False)),
-    ApiKey.ALTER_CLIENT_QUOTAS: Row(_quotas),
-    ApiKey.CREATE_ACLS: Row(_created_acls, _always),
-    ApiKey.DELETE_ACLS: Row(_deleted_acls, _always),
-    ApiKey.ALTER_USER_SCRAM_CREDENTIALS: Row(_credentials, _has_a_login_for_each),
-    ApiKey.CREATE_DELEGATION_TOKEN: Row(_token),
-    ApiKey.RENEW_DELEGATION_TOKEN: Row(_token),
-    ApiKey.EXPIRE_DELEGATION_TOKEN: Row(_token),
-    ApiKey.UPDATE_FEATURES: Row(_features),
-    ApiKey.UNREGISTER_BROKER: Row(_never_shown),
-    ApiKey.ADD_RAFT_VOTER: Row(_never_shown),
-    ApiKey.REMOVE_RAFT_VOTER: Row(_never_shown),
-    ApiKey.UNREGISTER_CONTROLLER: Row(_never_shown),
-}
-"""Maps the API key of each metadata write to the `Row` that says how to check the write.
-
-A test makes sure that this table has all metadata writes of `sidecar.core.sessions.apis`.
-"""

@@ -17,15 +17,9 @@ from tidegate.codec.headers import request_body_offset, response_body_offset
 from tidegate.codec.pausing import Pausing
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table, response_table
-from tidegate.sidecar.core.cluster.checks.older_objects import RULES, Records, Subject
-from tidegate.sidecar.core.cluster.checks.write_checks import (
-    WRITES,
-    BeginLogin,
-    Check,
-    CheckResult,
-    Describe,
-    FurtherChecks,
-)
+from tidegate.sidecar.core.cluster.checks.older_objects import Records, Subject
+from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin, Check, CheckResult, Describe, FurtherChecks
+from tidegate.sidecar.core.cluster.checks.write_table import WRITES
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.actions import AskBroker
@@ -120,8 +114,8 @@ def _read_checks(request: Request, payload: bytes) -> Pausing[tuple[list[Check],
     checks = list(islice(row.checks(written, response), CHECKS_MAX + 1))
     if len(checks) > CHECKS_MAX:
         checks[-1] = None
-    shows_effect = not checks or (row.shows_effect is not None and row.shows_effect(written))
-    return checks, shows_effect, RULES[key].records(written, response) if key in RULES else {}
+    shows_effect = not checks or row.shows_effect(written)
+    return checks, shows_effect, {} if row.rule is None else row.rule.records(written, response)
 
 
 class CheckRequests:

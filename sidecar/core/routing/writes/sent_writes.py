@@ -9,7 +9,8 @@ from contextlib import suppress
 from typing import Final
 
 from tidegate.codec import CodecError
-from tidegate.sidecar.core.cluster.checks.older_objects import RULES, OtherWrite, Records, Rule, rules_out_older
+from tidegate.sidecar.core.cluster.checks.older_objects import OtherWrite, Records, Rule, rules_out_older
+from tidegate.sidecar.core.cluster.checks.write_table import WRITES
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -31,10 +32,14 @@ Checking a larger write would take as long as waiting for the next record of the
 """
 
 
+def _rule_of_api(api_key: int) -> Rule | None:
+    return WRITES[api_key].rule if api_key in WRITES else None
+
+
 def rule_of(request: Request) -> Rule | None:
     """Returns the `Rule` of a write that checks can confirm, or None if only offsets can confirm the write."""
     is_small = len(request.payload) <= _CHECKED_REQUEST_BYTES_MAX and not request.is_streamed
-    return RULES.get(request.api_key) if is_small else None
+    return _rule_of_api(request.api_key) if is_small else None
 
 
 class SentWrite:
@@ -47,9 +52,9 @@ class SentWrite:
         records: the write's records. It is empty until the write has been decoded.
     """
 
-    def __init__(self, exchange: Exchange, after: Offset, now_ms: float) -> None:
+    def __init__(self, exchange: Exchange, rule: Rule, after: Offset, now_ms: float) -> None:
         request = exchange.request
-        self.rule = RULES[request.api_key]
+        self.rule = rule
         self.after = after
         self.sent_ms = now_ms
         self.received = NEVER
@@ -84,11 +89,12 @@ class SentWrites:
 
     def sent(self, exchange: Exchange) -> None:
         """Records that a write is being sent to its broker."""
-        if exchange.request.api_key not in RULES or exchange.request.validate_only:
+        rule = _rule_of_api(exchange.request.api_key)
+        if rule is None or exchange.request.validate_only:
             return
         cluster = self._purgatory.cluster
         after = max(cluster.highest_position, UNKNOWN_OFFSET if cluster.view.head is None else cluster.view.head.offset)
-        self._writes[exchange.arrived] = SentWrite(exchange, after, self._purgatory.turn.now_ms)
+        self._writes[exchange.arrived] = SentWrite(exchange, rule, after, self._purgatory.turn.now_ms)
         if len(self._writes) > WRITES_MAX:
             self._writes.pop(next(iter(self._writes))).forget_lookup()
 
@@ -151,7 +157,8 @@ class SentWrites:
             first: the first log head that includes the write. The latest head is tried too. It has more records, but
                 also includes more of the sidecar's other writes with certainty.
         """
-        rule, records = RULES[reader.api_key], reader.records
+        rule, records = WRITES[reader.api_key].rule, reader.records
+        assert rule is not None, "checks confirm only a write that has a rule"
         latest = self._purgatory.cluster.view.head or first
         heads = [first, latest] if latest.is_confirmed and latest.probe_sent > first.probe_sent else [first]
         others = {head.offset: list(self._included_in(head, own)) for head in heads}

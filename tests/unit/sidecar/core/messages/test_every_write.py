@@ -12,7 +12,8 @@ from tidegate.codec import decode_request, decode_response, encode_request, enco
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.registry import known_versions, request_table, response_table
-from tidegate.sidecar.core.cluster.checks.write_checks import WRITES, CheckResult, Describe
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult, Describe
+from tidegate.sidecar.core.cluster.checks.write_table import WRITES
 from tidegate.sidecar.core.exchanges.names import EVERYTHING
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
 from tidegate.sidecar.core.sessions.apis import LOGINS, TRAITS, Kind

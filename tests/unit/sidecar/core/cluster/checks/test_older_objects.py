@@ -9,7 +9,8 @@ from typing import NamedTuple
 import pytest
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.older_objects import RULES, OtherWrite, rules_out_older
+from tidegate.sidecar.core.cluster.checks.older_objects import CREATED_TOPICS, OtherWrite, rules_out_older
+from tidegate.sidecar.core.cluster.checks.write_table import WRITES
 
 OPERATIONS_MAX = 5
 OWN = ("the written object",)
@@ -106,7 +107,7 @@ def faults(api_key, rule):
 
 @pytest.mark.parametrize("api_key", KINDS)
 def test_no_short_log_lets_an_older_object_pass(api_key):
-    assert next(faults(api_key, RULES[api_key]), None) is None
+    assert next(faults(api_key, WRITES[api_key].rule), None) is None
 
 
 @pytest.mark.parametrize(
@@ -121,16 +122,16 @@ def test_no_short_log_lets_an_older_object_pass(api_key):
     ],
 )
 def test_one_more_spare_record_lets_an_older_object_pass(api_key, number):
-    rule = RULES[api_key]
+    rule = WRITES[api_key].rule
     assert next(faults(api_key, rule._replace(**{number: getattr(rule, number) + 1})), None) is not None
 
 
 def test_every_rule_that_can_pass_wrongly_is_tried():
-    assert {api_key for api_key, rule in RULES.items() if rule.to_replace is not None} == KINDS.keys()
+    assert {key for key, row in WRITES.items() if row.rule and row.rule.to_replace is not None} == KINDS.keys()
 
 
 @pytest.mark.parametrize(("others", "is_ruled_out"), [(9, True), (7, False)])
 def test_the_records_of_the_sidecars_writes_to_other_topics_are_not_spare(others, is_ruled_out):
     writes = [OtherWrite(100, {("topic", number): 2}) for number in range(others)]
-    found = rules_out_older(RULES[ApiKey.CREATE_TOPICS], {OWN: 2}, writes, head=120, applied=90, absent_from=100)
+    found = rules_out_older(CREATED_TOPICS, {OWN: 2}, writes, head=120, applied=90, absent_from=100)
     assert found is is_ruled_out

@@ -11,7 +11,8 @@ from tidegate.codec import decode_request, decode_response, encode_request, enco
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.registry import known_versions
-from tidegate.sidecar.core.cluster.checks.write_checks import WRITES, BeginLogin, CheckResult, Describe
+from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin, CheckResult, Describe
+from tidegate.sidecar.core.cluster.checks.write_table import WRITES
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, SessionEffect
 
