@@ -10,16 +10,15 @@ These topics are not pending writes, because no client of this sidecar has writt
 read, and neither the final wait nor a drain.
 """
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple, Protocol
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import Seq
+from tidegate.sidecar.core.cluster.checks.known_topics import LedPartitions, NewTopics
+from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.names import Resource, Use
 from tidegate.sidecar.core.sessions.apis import FROM_COORDINATOR_IMAGE, RECORDS
-
-if TYPE_CHECKING:
-    from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait
 
 _FOR_LEADERS: Final = RECORDS | {
     ApiKey.LIST_OFFSETS,
@@ -32,10 +31,26 @@ _FOR_ALL_PARTITIONS: Final = FROM_COORDINATOR_IMAGE | {ApiKey.OFFSET_FETCH}
 """The APIs that do not wait if a group member sends them. The member could not consume its other topics meanwhile."""
 
 
+class WaitForLeaders(Protocol):
+    """The part of a `leader_waits.LeaderWait` that a delayed request needs to know."""
+
+    @property
+    def leaders(self) -> Mapping[NodeId, LedPartitions]:
+        """Maps each leader that is still waited for to its new partitions."""
+
+    @property
+    def new(self) -> Sequence[NewTopics]:
+        """The topics whose leaders are waited for."""
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the wait has not ended yet."""
+
+
 class SkippedWait(NamedTuple):
     """A `LeaderWait` that a listing has not waited for. ``listed`` is the sequence number of that listing's event."""
 
-    wait: "LeaderWait"
+    wait: WaitForLeaders
     listed: Seq
 
     def is_needed_by(self, connection: ClientConnection, api_key: int) -> bool:
@@ -61,19 +76,19 @@ class EarlyListings:
     """The waits that listings have skipped, and that have not ended yet."""
 
     def __init__(self) -> None:
-        self._skipped: dict[LeaderWait, SkippedWait] = {}
+        self._skipped: dict[WaitForLeaders, SkippedWait] = {}
 
     def __len__(self) -> int:
         return len(self._skipped)
 
-    def __contains__(self, wait: "LeaderWait") -> bool:
+    def __contains__(self, wait: WaitForLeaders) -> bool:
         return wait in self._skipped
 
-    def add(self, wait: "LeaderWait", seq: Seq) -> None:
+    def add(self, wait: WaitForLeaders, seq: Seq) -> None:
         """Records that a listing is delivered in the event ``seq``, although ``wait`` has not ended."""
         self._skipped.setdefault(wait, SkippedWait(wait, seq))
 
-    def remove(self, wait: "LeaderWait") -> None:
+    def remove(self, wait: WaitForLeaders) -> None:
         """Forgets a wait that has ended. It need not have been skipped."""
         self._skipped.pop(wait, None)
 
