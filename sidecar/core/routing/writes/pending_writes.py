@@ -69,7 +69,8 @@ class PendingWrites(DelayedOperation):
         writes = [write for write in self.writes if write.delays(use)]
         if Resource.TOPIC_PATTERN in use.unnamed:
             # A passed check is not enough for a pattern subscription. A check can pass once a new topic's logs exist,
-            # but the group coordinator matches patterns against the topic only later.
+            # but the group coordinator matches patterns against the topic only later. This also holds if CreateTopics
+            # has found that the topic exists, because another program may have just created the topic.
             writes = [write.without_checks() for write in writes]
         if use.needs_coordinator_image:
             earlier = [write for write in self.lifecycle.unapplied if not write.deleted and write.delays(use)]

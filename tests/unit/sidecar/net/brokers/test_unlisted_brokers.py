@@ -75,6 +75,22 @@ async def test_second_response_waits_too(network):
         assert elapsed_s() - since_s == about(0, 0.002)
 
 
+@pytest.mark.parametrize(("after_s", "delay_s"), [(0, 0.01), (0.02, 0)])
+@in_simulated_time
+async def test_client_gets_time_to_read_a_response_that_has_just_left(network, after_s, delay_s):
+    async with simulated(network, broker_count=3) as sidecar:
+        reader, writer = await held_write(sidecar)
+        omit(sidecar, 2)
+        sidecar.cluster.commit()
+        while len(writer.responses) < 2:
+            await wait(0.001)
+            sidecar.cluster.commit()
+        await wait(after_s)
+        since_s = elapsed_s()
+        await reader.ask(METADATA)
+        assert elapsed_s() - since_s == about(delay_s, 0.003)
+
+
 @pytest.mark.parametrize(
     ("omitted", "create"), [(3, CREATE_OF_READER), (2, CREATE_OF_ANOTHER)], ids=["broker", "client"]
 )
