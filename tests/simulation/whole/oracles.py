@@ -35,9 +35,7 @@ def freshness(world):
             history[operation] = call
     for guarantee in (Guarantee.READ_YOUR_WRITES, Guarantee.MONOTONIC_READS):
         for read in map(history.get, stale_reads(history, THROUGH, guarantee)):
-            # A broker that is applying a change may not list its ACL yet.
-            if guarantee is Guarantee.READ_YOUR_WRITES or read.register.kind != "acl":
-                yield read.returned_s, f"{read} breaks {guarantee.value}"
+            yield read.returned_s, f"{read} breaks {guarantee.value}"
 
 
 def usability(world):

@@ -3,9 +3,11 @@
 import asyncio
 import os
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
+from tests.simulation.whole.clients import DIRECT, THROUGH, Call, Register
 from tests.simulation.whole.faults import (
     EXTENDED_FAULTS,
     LIBRDKAFKA_FAULTS,
@@ -14,6 +16,7 @@ from tests.simulation.whole.faults import (
     very_late_broker,
 )
 from tests.simulation.whole.logins import PLAIN, SCRAM
+from tests.simulation.whole.oracles import freshness
 from tests.simulation.whole.world import (
     BROKER_CONFIGS_FROM,
     EXTENDED_FROM,
@@ -34,24 +37,37 @@ from tidegate.sidecar.net.credentials.shared_login import SharedLogin
 
 pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(900)]
 
-ONCE_FAILED = {"late broker": 69, "write in an outage": 46, "failover": 127, "slow brokers": 1}
-"""Seeds that fail with release 0.5.0."""
-ONCE_FAILED |= {"saturated with logins": 1310, "new cluster id": 1390}
-"""Seeds that fail with release 0.6.0."""
-ONCE_FAILED |= {"stuck broker": 2200, "fenced broker": 2245, "host drops packets": 2202, "broker has just hung": 2555}
-ONCE_FAILED |= {"swapped addresses": 2468, "draining address": 2206, "former address drops packets": 4428}
-ONCE_FAILED |= {"new cluster id after a short outage": 2551, "SCRAM without controllers": 2586}
-ONCE_FAILED |= {"swap of several addresses": 833000241, "all former addresses drop packets": 842000198}
-ONCE_FAILED |= {"new address of a host that drops packets": 843000126, "probe dials a former address": 844000068}
-ONCE_FAILED |= {"ACL written as a long outage ends": 846000298}
-"""Seeds that fail with release 0.7.0."""
-ONCE_FAILED |= {"pipelined reads at a late broker": 1200000144, "SCRAM at a late broker": 1200000433}
-ONCE_FAILED |= {"controllers return as a pinned read times out": 1920000473, "pipelines in saturation": 1920002037}
-ONCE_FAILED |= {"listed again while its former address drops packets": 1920016072}
-ONCE_FAILED |= {"late broker replays records in an outage": 1920021011}
-"""Seeds that fail with release 0.8.0."""
-ONCE_FAILED |= {"late broker lists a fenced, silent broker again": 1920024148}
-ONCE_FAILED |= {"clients arrive together beside a hung broker": 1509392045}
+SITUATIONS = {
+    "a broker gets metadata late": 69,
+    "a client writes while the controllers are down": 46,
+    "the active controller fails over": 127,
+    "the brokers respond slowly": 1,
+    "a cluster with logins is saturated": 1310,
+    "the cluster gets a new id": 1390,
+    "a broker is stuck": 2200,
+    "a broker is fenced": 2245,
+    "a host drops packets": 2202,
+    "a broker has just hung": 2555,
+    "brokers swap their addresses": 2468,
+    "a broker's former address is draining": 2206,
+    "a broker's former address drops packets": 4428,
+    "the cluster gets a new id after a short outage": 2551,
+    "a client logs in with SCRAM while the controllers are down": 2586,
+    "several addresses are swapped": 833000241,
+    "all former addresses drop packets": 842000198,
+    "a host that drops packets gets a new address": 843000126,
+    "a probe connects to a former address": 844000068,
+    "an ACL is written as a long outage ends": 846000298,
+    "a client pipelines reads at a late broker": 1200000144,
+    "a client logs in with SCRAM at a late broker": 1200000433,
+    "the controllers return as a pinned read times out": 1920000473,
+    "clients pipeline reads at saturated brokers": 1920002037,
+    "a broker is listed again while its former address drops packets": 1920016072,
+    "a late broker replays records while the controllers are down": 1920021011,
+    "a late broker lists a fenced, silent broker again": 1920024148,
+    "clients arrive together beside a hung broker": 1509392045,
+}
+"""Maps a situation that is hard for the sidecar to a seed in which that situation occurs."""
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""
 CHUNKS = 20 if os.environ.get("TIDEGATE_NIGHTLY") else 1
@@ -59,8 +75,8 @@ QUICK_SEED = 22
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("seed", ONCE_FAILED.values(), ids=ONCE_FAILED)
-def test_seed_that_once_failed(seed):
+@pytest.mark.parametrize("seed", SITUATIONS.values(), ids=SITUATIONS)
+def test_guarantee_holds_in_a_hard_situation(seed):
     assert World(seed).run().violations == []
 
 
@@ -124,6 +140,17 @@ def test_oracle_notices_an_old_broker_config(monkeypatch):
     monkeypatch.setattr(Session, "record_config_write", lambda *_: None)
     world = World(seed_with_tool(stuck_broker, first=BROKER_CONFIGS_FROM)).run()
     assert {oracle for oracle, _, _ in world.violations} == {"freshness"}
+
+
+@pytest.mark.parametrize("writer", [THROUGH, DIRECT])
+def test_oracle_notices_an_acl_that_disappears(writer):
+    acl = Register("acl", "orders")
+    calls = [
+        Call(writer, "write", acl, called_s=0, returned_s=9, value=1),
+        Call(THROUGH, "read", acl, called_s=1, returned_s=2, value=1),
+        Call(THROUGH, "read", acl, called_s=3, returned_s=4, value=0),
+    ]
+    assert list(freshness(SimpleNamespace(calls=calls))) == [(4, f"{calls[2]} breaks monotonic reads")]
 
 
 def test_oracle_notices_a_failing_tool(monkeypatch):
