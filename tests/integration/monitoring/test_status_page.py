@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from kio.schema.metadata.v12 import MetadataResponse
+from kio.schema.update_features.v1 import UpdateFeaturesRequest, UpdateFeaturesResponse
 
 from tests.support import raw_topics
 from tests.support.address import Address
@@ -29,6 +30,7 @@ STATE = "document.getElementById('state').textContent"
 TEXT = "document.getElementById('main').innerText"
 TONE = "document.getElementById('state').dataset.tone"
 NOTICE = "document.getElementById('notice').innerText"
+SUMMARY = "document.getElementById('summary').innerText"
 AWAY = "net::ERR_"
 """The browser itself reports each request that nobody answers."""
 BROKEN_NUMBERS = r"""(() => {
@@ -43,6 +45,25 @@ BROKEN_NUMBERS = r"""(() => {
   }
   return broken;
 })()"""
+READING_ORDER = r"""((id, ...words) => {
+  const texts = document.createTreeWalker(document.getElementById(id), NodeFilter.SHOW_TEXT), lefts = [];
+  for (let text; (text = texts.nextNode()); ) {
+    for (const found of text.data.matchAll(new RegExp(words.join("|"), "g"))) {
+      const range = new Range();
+      range.setStart(text, found.index);
+      range.setEnd(text, found.index + found[0].length);
+      lefts.push([range.getBoundingClientRect().left, found[0]]);
+    }
+  }
+  return lefts.sort(([one], [other]) => one - other).map(([, word]) => word);
+})"""
+"""Takes an element's id and some patterns, and returns the matches in that element from left to right."""
+HEBREW = "\u05e9\u05dc\u05d5\u05dd"
+
+
+async def resize(browser, width, height=800):
+    size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
+    await browser.send("Emulation.setDeviceMetricsOverride", **size)
 
 
 @pytest.fixture(autouse=True)
@@ -249,8 +270,7 @@ async def test_a_held_write_on_a_narrow_screen() -> None:
                 await client.send(ApiKey.UPDATE_FEATURES, 1, {"timeout_ms": 600_000})
                 await browser.until(rf"/every broker to reach metadata offset 123\s456\s488/.test({TEXT})")
                 for width in range(320, 400, 5):
-                    size = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": True}
-                    await browser.send("Emulation.setDeviceMetricsOverride", **size)
+                    await resize(browser, width)
                     assert await browser.evaluate(BROKEN_NUMBERS) == []
                     assert await browser.evaluate("document.documentElement.scrollWidth") <= width
                 cluster.brokers[2].position = cluster.offset
@@ -259,8 +279,8 @@ async def test_a_held_write_on_a_narrow_screen() -> None:
                 await client.receive()
             await browser.until(f"{TEXT}.includes('longest for broker')")
             assert "; ; " not in await browser.evaluate(TEXT)
-            await browser.until(rf"/late broker\s+1\s+of 1 held write/.test({TEXT})")
-            await browser.send("Emulation.setDeviceMetricsOverride", **size | {"width": 320})
+            await browser.until(rf"/held for the brokers\s+1\s+of 1 metadata write[^]*For 1 held write/.test({TEXT})")
+            await resize(browser, 320)
             assert await browser.evaluate("document.documentElement.scrollWidth") <= 320
             assert browser.errors == []
 
@@ -356,3 +376,144 @@ async def test_routed_read_was_needed():
             assert "0 reads had to be routed or delayed" in await browser.evaluate(TEXT)
             assert "None needed" not in await browser.evaluate(TEXT)
             assert browser.errors == []
+
+
+async def test_writes_that_were_not_held_are_shown():
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        cluster = {"bootstrap_servers": backend.bootstrap_servers.split(",")}
+        config = settings(cluster=cluster, consistency={**PATIENT, "write_barrier": "on_use"})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            backend.broker(1).replay_delay_ms = 300
+            async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
+                for number in range(25):
+                    await client.ask(*creation(f"topic-{number}"))
+                await client.ask(ApiKey.METADATA, 12)
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{TEXT}.includes('Metadata v12')")
+            text = await browser.evaluate(TEXT)
+            assert re.search(r"CreateTopics v7 .*was not held; .*answered at once; 19 similar writes", text)
+            assert re.search(r"\s0\s+of 25 metadata writes\..* 25 writes were not held\.", text)
+            assert browser.errors == []
+
+
+def creation(name):
+    topic = {"name": name, "num_partitions": 1, "replication_factor": 1}
+    return ApiKey.CREATE_TOPICS, 7, {"topics": [topic], "timeout_ms": 600_000}
+
+
+async def test_no_broker_is_blamed_if_all_get_a_write_equally_late():
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        cluster.brokers[1].handlers[ApiKey.UPDATE_FEATURES] = lambda request: {}
+        config = settings(cluster.brokers[1].address, consistency={**PATIENT, "write_barrier": "visible"})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
+                cluster.commit(seen_by=())
+                await client.send(ApiKey.UPDATE_FEATURES, 1, {"timeout_ms": 600_000})
+                await browser.until(f"{TEXT}.includes('every broker to reach')")
+                assert "not held" not in await browser.evaluate(SUMMARY)
+                cluster.commit()
+                await client.receive()
+            await browser.until(f"{SUMMARY}.includes('on average')")
+            assert not re.search(r"\blate\b", await browser.evaluate(SUMMARY))
+            assert browser.errors == []
+
+
+async def test_the_broker_that_delays_writes_is_named():
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        backend.broker(3).replay_delay_ms = 700
+        config = settings(cluster={"bootstrap_servers": backend.bootstrap_servers.split(",")}, consistency=PATIENT)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
+                await client.ask(*creation("orders"))
+            await browser.until(rf"/at all brokers\. Broker 3 is late by at least \d{{3}}\sms/.test({SUMMARY})")
+            assert browser.errors == []
+
+
+async def test_writes_that_returned_early_for_a_client_blame_no_broker():
+    counted = 'tidegate_write_barrier_given_up_total{node_id="1",cause="client_limit"} 3.0'
+    async with FakeCluster(1) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Guarantee full'")
+            assert "a client's calls" not in await browser.evaluate(SUMMARY)
+            summary = await browser.evaluate(f"showWaits({counted!r}, []), {SUMMARY}")
+            assert "early because a client's calls might otherwise have failed" in summary
+            assert not re.search(r"\blate\b", summary)
+
+
+async def test_client_ids_stay_as_they_are_and_move_no_number():
+    writer_id, reader_id = f"1 000 ms; {HEBREW}", f"{HEBREW} was not held; $& {HEBREW}"
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        cluster.brokers[1].handlers[ApiKey.UPDATE_FEATURES] = lambda request: {}
+        config = settings(cluster.brokers[1].address, consistency={**PATIENT, "write_barrier": "none"})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await resize(browser, 1200)
+            await browser.open(f"http://{config.admin.bind}/")
+            # On a single line, the order from left to right is the order in which people read.
+            await browser.evaluate("at('recent').style.whiteSpace = 'nowrap'")
+            async with await RawConnection.open(sidecar.bootstrap, client_id=writer_id) as writer:
+                cluster.commit(seen_by=())
+                await writer.ask(UpdateFeaturesRequest(feature_updates=()), UpdateFeaturesResponse)
+            async with await RawConnection.open(sidecar.bootstrap, client_id=reader_id) as reader:
+                read = asyncio.create_task(reader.ask(ALL_TOPICS, MetadataResponse))
+                await browser.until("document.querySelector('#held div') !== null")
+                assert await browser.evaluate("document.querySelector('#held bdi')?.textContent") == reader_id
+                cluster.commit()
+                await read
+            await browser.until(f"{TEXT}.includes('answered by broker')")
+            await browser.evaluate("at('pause').click(); at('recent').lastChild.remove()")
+            row = await browser.evaluate("at('recent').textContent")
+            assert f"of client {reader_id} waited" in row
+            assert f"UpdateFeatures of client {writer_id} " in row
+            order = await browser.evaluate(
+                rf"{READING_ORDER}('recent', '{HEBREW}', '\\d+(?=\\s(ms|s) earlier)', 'earlier')"
+            )
+            assert [word if word in (HEBREW, "earlier") else "number" for word in order][-3:] == [
+                HEBREW,
+                "number",
+                "earlier",
+            ]
+            assert browser.errors == []
+
+
+async def test_a_pause_is_no_outage():
+    async with FakeCluster(1) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Guarantee full'")
+        await browser.until(f"{NOTICE}.includes('keeps trying')")
+        await browser.evaluate("at('pause').click()")
+        assert await browser.evaluate(NOTICE) == "The sidecar was not responding when you paused this page."
+        await browser.evaluate("{ const now = Date.now; Date.now = () => now() + 3_600_000 } at('pause').click()")
+        await browser.until(f"{NOTICE}.includes('has not responded for')")
+        assert int(re.search(r"\d+", await browser.evaluate(NOTICE))[0]) < 3600
+
+
+async def test_the_state_stays_in_view_on_a_phone():
+    is_in_view = """(() => {
+      at("brokers").scrollIntoView({ block: "center" });
+      const { x, y, width, height } = at("state").getBoundingClientRect();
+      return scrollY > 100 && document.elementFromPoint(x + width / 2, y + height / 2) === at("state");
+    })()"""
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        await resize(browser, 360, 640)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{TEXT}.includes('up to date')")
+            await browser.evaluate("at('pause').click()")
+            assert await browser.evaluate(is_in_view)
+            await browser.evaluate("at('pause').click()")
+        await browser.until(f"{STATE} === 'No response'")
+        assert await browser.evaluate(is_in_view)

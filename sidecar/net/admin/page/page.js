@@ -15,6 +15,7 @@ const LATE_MS = 100;
 const FAR_BEHIND_MS = 1000;
 const IDLE_RECORD_MS = 500;
 const TONES = { error: "bad", close: "bad", unproven: "warn", given_up: "warn", stalled: "warn" };
+const NAME_MARKS = ["\x01", "\x02"];
 const TOKEN = "tidegate-admin-token";
 // The sidecar responds with these statuses if an admin token has a control character, or is too long for a header.
 const MALFORMED_HEADER = [400, 431];
@@ -47,7 +48,9 @@ const paths = document.body.dataset.paths.split(" ");
 const at = (id) => document.getElementById(id);
 const rows = new Map();
 let process;
-let lastAnswer = Date.now();
+// The time of the last response, or the time at which the page began to ask again, whichever is later.
+let silentSince = Date.now();
+let isSilent = false;
 let paused = false;
 let timer;
 
@@ -97,7 +100,8 @@ async function refresh() {
   }
   // The user may have pressed Pause while the reports were on their way.
   if (paused) return;
-  if (reports) lastAnswer = Date.now();
+  isSilent = false;
+  if (reports) silentSince = Date.now();
   else if (failure instanceof NeedsToken) askForToken();
   else showFailure(failure);
   schedule(INTERVAL_MS);
@@ -109,6 +113,12 @@ function schedule(delayMs) {
   if (!paused && !document.hidden && at("login").hidden) timer = setTimeout(refresh, delayMs);
 }
 
+// The page asks nothing while it is paused, hidden or locked. That time must not count as an outage of the sidecar.
+function resume() {
+  silentSince = Date.now();
+  schedule(0);
+}
+
 // The whole page
 
 function show(reports) {
@@ -116,7 +126,7 @@ function show(reports) {
   at("main").hidden = at("pause").hidden = false;
   at("main").classList.remove("stale", "paused");
   showReadiness(reports["/readyz"], reports["/brokers"], reports["/head"]);
-  showWaits(reports["/metrics"]);
+  showWaits(reports["/metrics"], reports["/brokers"]);
   showTokens(reports["/metrics"], reports["/brokers"]);
   showProcess(reports["/metrics"]);
   showBrokers(reports["/brokers"], reports["/head"]);
@@ -133,15 +143,18 @@ function showState(text, tone) {
 }
 
 function showFailure(error) {
-  const refused = error instanceof TypeError || error.name === "TimeoutError";
-  const seconds = Math.round((Date.now() - lastAnswer) / 1000);
-  showState(refused ? "No response" : "No access", "bad");
-  notice(refused ? `The sidecar has not responded for ${seconds} s. This page keeps trying.` : error.message);
+  isSilent = error instanceof TypeError || error.name === "TimeoutError";
+  const seconds = Math.round((Date.now() - silentSince) / 1000);
+  const silence = seconds ? `has not responded for ${seconds}\u00a0s` : "does not respond";
+  showState(isSilent ? "No response" : "No access", "bad");
+  notice(isSilent ? `The sidecar ${silence}. This page keeps trying.` : error.message);
+  at("main").classList.remove("paused");
   at("main").classList.add("stale");
 }
 
 function showPaused() {
   showState(`Paused since ${new Date().toLocaleTimeString()}`, "quiet");
+  if (isSilent) notice("The sidecar was not responding when you paused this page.");
   at("main").classList.add("paused");
 }
 
@@ -205,16 +218,23 @@ function named(brokers) {
 
 // The sections of the page
 
-function showWaits(metrics) {
+function showWaits(metrics, brokers) {
   const holds = samples(metrics, "tidegate_holds_total").filter(({ why }) => why === "write barrier");
   const writes = total(holds);
   const early = total(holds.filter(({ outcome }) => outcome in TONES));
-  const late = sum(metrics, "tidegate_write_barrier_late_seconds_count");
-  at("late-writes").textContent = number(late);
-  at("late-writes-detail").textContent = `of ${count(writes, "held write")}.`
-    + " To hold a metadata write, such as CreateTopics, is to delay its response until all brokers have the change."
-    + (late ? ` The late broker added ${average(sum(metrics, "tidegate_write_barrier_late_seconds_sum"), late)} on average.` : "")
-    + (early ? ` ${count(early, "write")} returned before all brokers were known to have the change.` : "");
+  // The steps of a SASL login have the decision "write" too.
+  const sent = samples(metrics, "tidegate_requests_total").filter(({ api, decision }) => decision === "write" && !api.startsWith("Sasl"));
+  // Only finished writes are compared, because a write that is still on its way may yet be held.
+  const answeredHolds = total(holds.filter(({ outcome }) => outcome !== "client_left"));
+  const notHeld = Math.max(0, sum(metrics, "tidegate_request_seconds_count", sameApi(sent)) - answeredHolds);
+  const hasClientLimit = sum(metrics, "tidegate_write_barrier_given_up_total", ({ cause }) => cause === "client_limit") > 0;
+  at("held-writes").textContent = number(writes);
+  at("held-writes-detail").textContent = `of ${count(writes + notHeld, "metadata write")}.`
+    + " To hold a write, such as CreateTopics, is to delay its response until all brokers have the change."
+    + (notHeld ? ` ${count(notHeld, "write")} ${notHeld === 1 ? "was" : "were"} not held.` : "")
+    + (early ? ` ${count(early, "write")} returned before all brokers were known to have the change.` : "")
+    + (hasClientLimit ? " The sidecar has returned writes early because a client's calls might otherwise have failed." : "");
+  showLackedWrites(metrics, brokers);
   at("write-wait").textContent = average(sum(metrics, "tidegate_held_seconds_sum", sameApi(holds)), writes);
 
   // This counter has a series for every API whose reads the sidecar routes, so it also serves as the list of those APIs.
@@ -223,15 +243,14 @@ function showWaits(metrics) {
   const reads = sum(metrics, "tidegate_request_seconds_count", sameApi(gated));
   const unproven = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "unproven");
   const failed = total(samples(metrics, "tidegate_holds_total").filter(sameApi(gated)).filter(({ outcome }) => TONES[outcome] === "bad"));
-  const allWrites = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "write");
   const routed = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "route");
-  const isNeedless = !prevented && !routed && !unproven && !failed && !early && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
+  const isNeedless = !prevented && !routed && !unproven && !failed && !early && !notHeld && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
   at("routed").textContent = isNeedless ? "None needed" : number(routed);
   at("routed").classList.toggle("words", isNeedless);
   at("routed-detail").textContent = (isNeedless
     ? `in ${count(reads, "metadata read")}. Each write waited until all brokers had the change, which left no stale read to prevent.`
     : `of ${count(reads, "metadata read")}. A read is routed if the broker that the client asked is behind, slow or down.`)
-    + (prevented || allWrites ? "" : " The application has changed no metadata yet.")
+    + (prevented || total(sent) ? "" : " The application has changed no metadata yet.")
     + (failed ? ` ${count(failed, "read")} failed.` : "")
     + (unproven ? ` ${count(unproven, "read")} went to a broker that may have been behind.` : "");
   at("prevented-detail").hidden = isNeedless;
@@ -239,6 +258,18 @@ function showWaits(metrics) {
   at("prevented-words").textContent = "had to be routed or delayed because the broker lacked a write that was already acknowledged to the application."
     + (writes && !prevented ? " Holding the writes normally keeps this number at 0." : "");
   at("wait").textContent = average(sum(metrics, "tidegate_held_seconds_sum", sameApi(gated)), reads);
+}
+
+// A write's wait also grows if the sidecar's machine is busy or all brokers are slow. So a broker is called late only if
+// its own delay says so.
+function showLackedWrites(metrics, brokers) {
+  const lacked = sum(metrics, "tidegate_write_barrier_late_seconds_count");
+  const waited = average(sum(metrics, "tidegate_write_barrier_late_seconds_sum"), lacked);
+  const late = brokers.filter((broker) => broker.delay_ms > LATE_MS);
+  at("lacked-writes").hidden = !lacked;
+  at("lacked-writes").textContent = `For ${count(lacked, "held write")}, the sidecar found a broker that did not have the change yet.`
+    + ` It then waited ${waited} on average to see the change at all brokers.`
+    + (late.length ? ` ${namedAre(late)} late by ${atLeast(Math.min(...late.map((broker) => broker.delay_ms)))}.` : "");
 }
 
 function showTokens(metrics, brokers) {
@@ -376,7 +407,8 @@ function lagOf(broker) {
 function showHeld(held) {
   at("held").replaceChildren(...held.slice(0, HELD_MAX).map((read, index) => element("li", {},
     element("time", {}, `Has waited ${age(read.held_ms)}`),
-    element("div", {}, element("b", {}, read.api), read.client_name ? ` of client ${read.client_name}` : "", ` waits for ${awaited(read)}.`,
+    element("div", {}, element("b", {}, read.api), ...(read.client_name ? [" of client ", isolated(read.client_name)] : []),
+      ` waits for ${awaited(read)}.`,
     element("span", {}, `${newReason(held, index)}${lacking(read.brokers)} Timeout in ${age(read.deadline_ms)}.`)))));
   if (held.length > HELD_MAX) at("held").append(empty(`and ${number(held.length - HELD_MAX)} more`));
   if (!held.length) at("held").append(empty("No request is waiting."));
@@ -408,18 +440,19 @@ function awaited(held) {
 }
 
 function showRecent(reads) {
-  const notable = reads.filter((read) => !["forward", "write"].includes(read.decision) || read.waited_ms > 0 || read.outcome in TONES);
+  const notable = reads.filter((read) => read.decision !== "forward" || read.waited_ms > 0);
   const shown = alike(notable.length ? notable : reads).slice(0, RECENT_MAX);
   at("recent").replaceChildren(...shown.map(({ read, more }) => {
-    const [what, where, outcome] = clauses(unbroken(read.text));
+    const names = [read.client_name, read.writer_name].filter(Boolean);
+    const [what, where, outcome] = clauses(unbroken(withoutNames(read.text, names)));
     return element("li", {},
       element("time", {}, read.ago_ms < 1000 ? "now" : `${age(read.ago_ms)} ago`),
-      element("div", {}, `${what}; `, element("span", {}, where && `${where}; `), toned(outcome, toneOf(read)),
+      element("div", {}, ...withNames(`${what}; `, names), element("span", {}, where && `${where}; `), toned(outcome, toneOf(read)),
         element("span", {}, more ? `; ${count(more, read.decision === "write" ? "similar write" : "similar read")}` : "")));
   }));
   if (!shown.length) at("recent").append(empty("No metadata has been read yet."));
   at("recent-detail").textContent = notable.length
-    ? "This list has only the requests that waited or were routed to another broker. All other requests went to the broker that the client asked." : "";
+    ? "This list has only writes, and the reads that waited or were routed to another broker. All other reads went to the broker that the client asked." : "";
 }
 
 function toneOf(request) {
@@ -438,15 +471,18 @@ function alike(reads) {
   return [...groups.values()];
 }
 
-// Splits a sentence of /recent into three clauses at its last two semicolons. Only the first clause can contain a
-// semicolon itself, in a client id. The middle clause may be missing.
+// Replaces each client's name in a sentence of /recent with a control character, which no name contains. The sentence
+// can then be split and formatted without changing the names.
+const withoutNames = (text, names) => names.reduce(
+  (masked, name, index) => masked.replace(` of client ${name}`, ` of client ${NAME_MARKS[index]}`), text);
+
+const withNames = (masked, names) => masked.split(new RegExp(`(${NAME_MARKS.join("|")})`))
+  .map((part) => (NAME_MARKS.includes(part) ? isolated(names[NAME_MARKS.indexOf(part)]) : part));
+
+// Splits a sentence of /recent into three clauses. The middle clause may be missing.
 function clauses(text) {
-  const last = text.lastIndexOf("; ");
-  const second = text.lastIndexOf("; ", last - 1);
-  const middle = second < 0 ? "" : text.slice(second + 2, last);
-  // Only the first clause says that the request waited, or what it required.
-  if (!middle || / (waited|required|was not held)\b/.test(middle)) return [text.slice(0, last), "", text.slice(last + 2)];
-  return [text.slice(0, second), middle, text.slice(last + 2)];
+  const [what, ...others] = text.split("; ");
+  return [what, others.slice(0, -1).join("; "), others.at(-1)];
 }
 
 function showDemo(demo) {
@@ -497,6 +533,9 @@ function element(name, properties = {}, ...children) {
   return made;
 }
 
+// Without isolation, a name in a right-to-left script would change places with the number that follows it.
+const isolated = (text) => element("bdi", {}, text);
+
 const empty = (text) => element("li", { className: "empty" }, text);
 
 function toned(text, tone) {
@@ -511,14 +550,14 @@ at("pause").addEventListener("click", () => {
   at("pause").setAttribute("aria-pressed", paused);
   if (paused) showPaused();
   else showState("Connecting", "quiet");
-  schedule(0);
+  resume();
 });
 at("login").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.setItem(TOKEN, at("token").value.trim());
   at("token").value = "";
   at("login").hidden = true;
-  refresh();
+  resume();
 });
-document.addEventListener("visibilitychange", () => schedule(0));
+document.addEventListener("visibilitychange", resume);
 refresh();
