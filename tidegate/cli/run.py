@@ -29,16 +29,21 @@ class _Run(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Chooses the exit code for errors, and then parses the arguments."""
-        if self._may_have_command(args):
+        from_first_word = self._from_first_word(args[: args.index("--")] if "--" in args else args)
+        if from_first_word or "--" in args:
             ctx.meta[ERROR_EXIT_CODE] = NOT_STARTED
+        if set(from_first_word) & set(ctx.help_option_names):
+            # The option is probably meant for COMMAND, as in `psql -h HOST`. The help would exit with 0.
+            raise click.UsageError("write -- before COMMAND", ctx)
         return super().parse_args(ctx, args)
 
-    def _may_have_command(self, args: list[str]) -> bool:
-        """Returns whether the arguments have `--`, or a word that is neither an option nor a known option's value."""
+    def _from_first_word(self, args: list[str]) -> list[str]:
+        """Returns the arguments from the first word on that is neither an option nor a known option's value."""
         with_value = {name for option in self.params if isinstance(option, click.Option) for name in option.opts}
-        return "--" in args or any(
-            not word.startswith("-") and previous not in with_value for previous, word in pairwise(["", *args])
-        )
+        for index, (previous, word) in enumerate(pairwise(["", *args])):
+            if not word.startswith("-") and previous not in with_value:
+                return args[index:]
+        return []
 
 
 def _as_wait_timeout_ms(ctx: click.Context, param: click.Parameter, duration_s: float | None) -> int | None:

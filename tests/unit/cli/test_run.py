@@ -66,6 +66,7 @@ def test_errors_of_a_file_have_line_numbers(tmp_path: Path) -> None:
         ("run -- terraform plan", 125),
         ("run --bootstrap 127.0.0.1:9 terraform plan -detailed-exitcode", 125),
         ("run --bootstrap=127.0.0.1:9 terraform -chdir=a plan", 125),
+        ("run --bootstrap 127.0.0.1:9 psql -h database", 125),
         ("run --bootstrp 127.0.0.1:9 -- terraform", 125),
         ("run --bootstrap 127.0.0.1:9 --timeout -- terraform", 125),
         ("run --bootstrap 127.0.0.1:9 --brokers 0 -- terraform", 125),
