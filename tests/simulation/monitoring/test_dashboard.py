@@ -8,7 +8,7 @@ from tests.support.monitoring import STARTED, queries
 
 pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.xdist_group("monitoring")]
 
-HELD = "Writes held for a late broker"
+HELD = "Held writes that a broker lacked"
 
 
 def panel(title, metrics, query=0, **labels):

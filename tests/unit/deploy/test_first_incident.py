@@ -316,7 +316,7 @@ def test_corrected_reload_stays_quiet_after_the_end(new_sidecar, expect):
 @pytest.mark.parametrize(
     "title",
     [
-        "Writes held for a late broker",
+        "Held writes that a broker lacked",
         "Stale reads prevented",
         "Consistency tokens received",
         "Reads refused by brokers (KIP-1243)",
