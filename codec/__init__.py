@@ -11,7 +11,7 @@ Read `schema` first, and then one table in `messages`. To read a request, `frame
     whole messages         decoding, encoding, layout, memory; tests compare them with `constructs`
     long messages          pausing, piecewise, returned
     reading only a part    skipper, skipping, walk, fields, error_scan, topics, topic_cursor, produce_acks, use_requests
-    changing only a part   splice, fixed_length, tags, older_metadata
+    changing only a part   splice, fixed_length, tags, older_metadata, produce_topics
     values and names       primitives, uuids, consistency_state, api_keys, error_codes, acl_names, errors
     client libraries       software, tagless_clients, timeouts
     Kafka's log format     log

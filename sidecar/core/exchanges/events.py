@@ -119,6 +119,13 @@ class ProducerLeft:
 
 
 @dataclass(frozen=True, slots=True)
+class RecordsRefused:
+    """The sidecar has refused a client's records, because the client's broker may still have a deleted topic's log."""
+
+    connection: ClientConnection
+
+
+@dataclass(frozen=True, slots=True)
 class ResponseReceived:
     """A broker has sent a response that shows metadata to a client. Usually this is the response to a metadata read or
     write.
@@ -273,6 +280,7 @@ Event = (
     | RequestReceived
     | UseRequested
     | ProducerLeft
+    | RecordsRefused
     | ResponseReceived
     | LeaderChanged
     | ResponseBuilt

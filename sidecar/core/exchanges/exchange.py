@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.produce_topics import TopicPartitions
 from tidegate.sidecar.core.cluster.checks.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Channel
@@ -55,6 +56,7 @@ class Request:
         names: the resources that a write changes, or the topics of a Metadata request.
         altered_brokers: the resource names of the brokers whose configs a write changes. The empty name stands for
             the defaults of all brokers.
+        refused: the partitions that the sidecar has taken out of a Produce request, and has to add to the response.
     """
 
     api_key: int
@@ -79,6 +81,7 @@ class Request:
     validate_only: bool = False
     names: Names = EVERYTHING
     altered_brokers: frozenset[str] = frozenset()
+    refused: tuple[TopicPartitions, ...] = ()
 
     @property
     def shows_logs(self) -> bool:

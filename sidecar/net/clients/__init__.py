@@ -17,5 +17,6 @@ The other modules:
 
     ports                   extra_ports, state_file, sockets
     admission               connection_limit
+    deleted topics          old_log_guard
     closing all clients     drain (for a shutdown); hand_over, slow_changes and quiet_closer (for an upgrade)
 """

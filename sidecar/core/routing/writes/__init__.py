@@ -41,5 +41,6 @@ The other modules handle special cases:
   such a topic.
 - `write_searches` confirms writes on a cluster that does not report the log head or the brokers' metadata offsets.
 - `unfound_writes` keeps the writes that such a search has not confirmed, for `final_wait`.
+- `old_logs` remembers the brokers that may still append records to the logs of a deleted topic.
 - `unlisted_brokers` releases a held response before the client closes its connection to a broker that has left.
 """
