@@ -189,9 +189,12 @@ class KnownTopics:
         """Returns the name of the known topic with this id, or None if there is no such topic."""
         return self._names.get(topic_id)
 
-    def id_of(self, name: str) -> bytes:
-        """Returns the id of the known topic with this name, or empty bytes if the topic or its id is unknown."""
-        return self._topics[name].topic_id if name in self._topics else b""
+    def ids_of(self, name: str) -> list[bytes]:
+        """Returns the ids of the known topic with this name, and of the topic with this name whose leaders are being
+        waited for.
+        """
+        topics = self._topics.get(name), self._awaited[name].topics[name] if name in self._awaited else None
+        return [topic.topic_id for topic in topics if topic is not None and topic.topic_id]
 
     def find_new(self, payload: bytes, api_version: int, *, is_listing: bool = False) -> Pausing[NewTopics | None]:
         """Returns the new topics in a Metadata response, or None if there are none. Also records the topics that the

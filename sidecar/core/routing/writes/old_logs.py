@@ -10,28 +10,32 @@ topic with the same name. A broker that is given up, is fenced, is no longer lis
 confirm that. A visible deletion is enough only if the topic cannot have been created again. Otherwise the broker may
 have published both writes in one metadata image, which lists the topic while the old log is still in place.
 
+Before version 6, a DeleteTopics response has no topic ids. The sidecar then refuses every id that Metadata responses
+have given that name. If one is the id of the new topic, the broker would have rejected it too.
+
 The sidecar never starts or continues a refusal whose end it could not notice, for example at a broker that reports no
 metadata offset.
 """
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import takewhile
-from typing import Final, NamedTuple
+from itertools import islice, takewhile
+from typing import Final, NamedTuple, TypeVar
 
 from tidegate.codec import CodecError, decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import response_body_offset
 from tidegate.codec.produce_topics import TopicKey
-from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, KnownTopics
+from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NewTopics
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq, is_bootstrap
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.actions import WatchUses
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.exchanges.names import Names
 from tidegate.sidecar.core.routing.purgatory import NEXT_HEAD, Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.use_table import UseTable
@@ -48,12 +52,15 @@ _GONE: Final = (ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.
 timeout, the topic may still be in use.
 """
 
+_Key = TypeVar("_Key")
+_Value = TypeVar("_Value")
+
 
 class DeletedTopics(NamedTuple):
     """The names and ids of deleted topics.
 
     Attributes:
-        without_id: the names of the topics whose ids are unknown.
+        without_id: the names for which the DeleteTopics response had no id.
         is_complete: False if further topics were deleted, of which not even the names are known.
     """
 
@@ -152,6 +159,9 @@ class OldLogs:
         # `_any_created`.
         self._created: dict[str, Seq] = {}
         self._any_created = NEVER
+        # The latest names in DeleteTopics requests, and the ids that clients have seen for these names.
+        self._deleted_names: OrderedDict[str, None] = OrderedDict()
+        self._names: OrderedDict[TopicKey, str] = OrderedDict()
 
     # Produce requests
 
@@ -162,7 +172,11 @@ class OldLogs:
     def refused(self, node_id: NodeId, keys: Collection[TopicKey]) -> set[TopicKey]:
         """Returns those of the topic names or ids ``keys`` whose records this broker might append to an old log."""
         deleted = self._topics_at(node_id)
-        return {key for key in keys if key in deleted.names or key in deleted.ids}
+        return {
+            key
+            for key in keys
+            if key in deleted.names or key in deleted.ids or self._names.get(key) in deleted.without_id
+        }
 
     def may_be_deleted(self, node_id: NodeId, key: TopicKey) -> bool:
         """Returns whether a topic that is not `refused` might still have an old log at this broker, because the sidecar
@@ -170,29 +184,46 @@ class OldLogs:
         """
         deleted = self._topics_at(node_id)
         if isinstance(key, bytes) and deleted.without_id and deleted.is_complete:
-            name = self._cluster.log.topics.name_of(key)
+            name = self._names.get(key) or self._cluster.log.topics.name_of(key)
             return name is None or name in deleted.without_id
         return not deleted.is_complete
 
-    def records_refused(self, node_id: NodeId) -> None:
-        """Probes a broker for a while, because a producer now waits for the end of the refusal."""
+    def probe(self, node_id: NodeId) -> None:
+        """Probes a broker for a while, so that the refusal ends soon after the broker has caught up."""
         if self.watches(node_id) and not (node_id in self._probing and self._probing[node_id].is_waiting):
             self._probing[node_id] = _Probing(self._purgatory, self, node_id)
             self._purgatory.add(self._probing[node_id])
+
+    def topics_seen(self, new: NewTopics) -> None:
+        """Records the ids that a Metadata response has for deleted names. A stale response can tell a producer an old
+        id that the sidecar has not seen before the deletion.
+        """
+        for part in new.parts:
+            for name in part.topics.keys() & self._deleted_names.keys():
+                _remember(self._names, part.topics[name].topic_id, name)
 
     def _topics_at(self, node_id: NodeId) -> DeletedTopics:
         return self._unapplied[node_id].topics if node_id in self._unapplied else DeletedTopics()
 
     # Writes
 
-    def creation_seen(self, exchange: Exchange) -> None:
-        """Records that the topics of a CreateTopics request may exist from now on."""
-        names = exchange.request.names
+    def write_arrived(self, request: Request) -> None:
+        """Records which topics a client is about to create or delete."""
+        if request.api_key == ApiKey.CREATE_TOPICS:
+            self._note_created(request.names)
+        elif request.api_key == ApiKey.DELETE_TOPICS:
+            # Look up the ids now, because `KnownTopics` forgets a topic as soon as a response reports it as missing.
+            for _, name in islice(request.names.exact, TOPICS_MAX):
+                _remember(self._deleted_names, name[:NAME_CHARS_MAX], None)
+                for topic_id in self._cluster.log.topics.ids_of(name):
+                    _remember(self._names, topic_id, name)
+
+    def _note_created(self, names: Names) -> None:
         if names.prefixes or len(self._created) + len(names) > _CREATED_MAX:
             self._created.clear()
             self._any_created = self._purgatory.turn.seq
         else:
-            self._created.update((name, self._purgatory.turn.seq) for _, name in names.exact)
+            self._created.update((name[:NAME_CHARS_MAX], self._purgatory.turn.seq) for _, name in names.exact)
 
     def write_answered(self, exchange: Exchange, payload: bytes) -> None:
         """Records the response to a metadata write. Call this after the `WriteBarrier` has decided whether to hold
@@ -200,14 +231,14 @@ class OldLogs:
         """
         request = exchange.request
         if request.api_key == ApiKey.CREATE_TOPICS:
-            self.creation_seen(exchange)
+            self._note_created(request.names)
             # Another client's deletion may be held for longer than this response.
             for held in self._held.values():
                 for _, deletion in held:
                     if not deletion.is_acknowledged and self._may_be_recreated(deletion):
                         self._acknowledge(deletion)
         elif request.api_key == ApiKey.DELETE_TOPICS and self._purgatory.settings.write_barrier is not Barrier.NONE:
-            topics = deleted_topics_in(payload, request.api_version, self._cluster.log.topics)
+            topics = deleted_topics_in(payload, request.api_version)
             if topics != DeletedTopics():
                 self._add(exchange, _Deletion(topics, exchange.arrived, self._purgatory.turn.now_ms))
 
@@ -268,8 +299,18 @@ class OldLogs:
         for node_id in list(self._unapplied) if unresolved else ():
             self.review(node_id)
 
+    def broker_changed(self, before: Broker, broker: Broker) -> None:
+        """Forgets the deletions that a broker has applied. If a deletion has only become visible there, the broker is
+        probed until it reports a later record.
+        """
+        self.review(broker.node_id)
+        if broker.visible > before.visible and self.watches(broker.node_id):
+            oldest = next(iter(self._unapplied[broker.node_id].deletions))
+            if oldest.bound.is_shown_by(broker):
+                self.probe(broker.node_id)
+
     def review(self, node_id: NodeId) -> None:
-        """Forgets the deletions that a broker has applied. Call this when something new is known about the broker."""
+        """Forgets the deletions that a broker has applied."""
         broker = self._cluster.view.brokers.get(node_id)
         if broker is None or (unapplied := self._unapplied.get(node_id)) is None:
             return
@@ -348,17 +389,22 @@ class _Probing(DelayedOperation):
         self._purgatory.remove(self)
 
 
-def deleted_topics_in(payload: bytes, api_version: int, known: KnownTopics) -> DeletedTopics:
-    """Returns the topics that no longer exist according to a DeleteTopics response.
+def _remember(latest: OrderedDict[_Key, _Value], key: _Key, value: _Value) -> None:
+    """Adds an entry, and drops the oldest entry if there are more than `TOPICS_MAX`."""
+    latest[key] = value
+    latest.move_to_end(key)
+    if len(latest) > TOPICS_MAX:
+        latest.popitem(last=False)
 
-    Before version 6 the response has no topic ids, so they are taken from ``known``.
-    """
+
+def deleted_topics_in(payload: bytes, api_version: int) -> DeletedTopics:
+    """Returns the topics that no longer exist according to a DeleteTopics response."""
     if len(payload) <= RESPONSE_BYTES_MAX:
         with suppress(CodecError):
             start = response_body_offset(payload, ApiKey.DELETE_TOPICS, api_version)
             results = decode_response(ApiKey.DELETE_TOPICS, api_version, payload, start)["responses"]
             gone = [
-                (name, each["topic_id"] if any(each.get("topic_id", b"")) else known.id_of(name))
+                (name, each.get("topic_id", b""))
                 for each in results
                 if each["error_code"] in _GONE and len(name := each["name"] or "") <= NAME_CHARS_MAX
             ]
