@@ -7,7 +7,7 @@ then comes in the right order, and has the client's throttle time.
 Nothing is held, because a request can mix topics, and a broker can be stuck for an hour.
 """
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from math import inf
 from typing import TYPE_CHECKING, Final
 
@@ -36,6 +36,20 @@ This is less than the 100 ms for which producers wait before a retry by default.
 """
 
 
+@dataclass(slots=True)
+class _Refusal:
+    """A request from which topics were taken out. The other fields are set when the broker has answered it."""
+
+    request: Request
+    exchange: Exchange | None = None
+    answered_ms: float = inf
+
+    def is_read(self, now_ms: float) -> bool:
+        """Returns whether the producer had read this refusal when it sent a request that arrives now."""
+        is_delivered = self.exchange is not None and self.exchange.state is DELIVERED
+        return is_delivered and now_ms >= self.answered_ms + IN_TRANSIT_MS
+
+
 class OldLogGuard:
     """Inspects the Produce requests of one client connection, except those with ``acks=0``.
 
@@ -43,30 +57,18 @@ class OldLogGuard:
     request. Otherwise their records would reach the new log before the records that the producer has to retry.
     """
 
-    __slots__ = ("_answered", "_answered_ms", "_client", "_driver", "_last", "_refused")
+    __slots__ = ("_client", "_driver", "_unread")
 
     def __init__(self, driver: Driver, client: "Client") -> None:
         self._driver = driver
         self._client = client
-        # The topics that `OldLogs` has refused, and the latest request in which it has refused one. The other two
-        # fields are set when the broker has answered that request.
-        self._refused: set[TopicKey] = set()
-        self._last: Request | None = None
-        self._answered: Exchange | None = None
-        self._answered_ms = inf
+        # For each topic, the latest refusal that `OldLogs` has demanded, until the producer has read it.
+        self._unread: dict[TopicKey, _Refusal] = {}
 
     @property
     def is_needed(self) -> bool:
         """Whether the next Produce request has to be passed to `forward`."""
-        return self._driver.core.gate.old_logs.watches(self._client.connection.node_id) or self._has_unread_refusal
-
-    @property
-    def _has_unread_refusal(self) -> bool:
-        """Whether the producer may have sent its next request before it had read the latest refusal."""
-        if self._last is None:
-            return False
-        is_delivered = self._answered is not None and self._answered.state is DELIVERED
-        return not is_delivered or self._driver.now_ms() < self._answered_ms + IN_TRANSIT_MS
+        return bool(self._unread) or self._driver.core.gate.old_logs.watches(self._client.connection.node_id)
 
     def forward(self, request: Request, correlation_id: int, data: memoryview, size: int) -> bool:
         """Sends a Produce request to the broker without the deleted topics, if it has any. Otherwise returns False, and
@@ -78,8 +80,8 @@ class OldLogGuard:
         """
         driver, node_id = self._driver, self._client.connection.node_id
         old_logs = driver.core.gate.old_logs
-        if not self._has_unread_refusal:
-            self._refused.clear()
+        now_ms = driver.now_ms()
+        self._unread = {key: refusal for key, refusal in self._unread.items() if not refusal.is_read(now_ms)}
         if size > REQUEST_BYTES_MAX:
             self._count_unproven(request, f"the request has more than {REQUEST_BYTES_MAX} bytes")
             return False
@@ -88,7 +90,7 @@ class OldLogGuard:
             topics = produced_topics(payload)
             keys = {topic.key for topic in topics}
             deleted = old_logs.refused(node_id, keys)
-            refused = deleted | (keys & self._refused)
+            refused = deleted | (keys & self._unread.keys())
             rest, partitions = without_topics(payload, topics, refused) if refused else (payload, ())
         except CodecError:
             self._count_unproven(request, f"the request is malformed, or has more than {ELEMENTS_MAX} partitions")
@@ -100,8 +102,7 @@ class OldLogGuard:
         request = replace(request, refused=partitions)
         self._client.relay.forward_changed(RequestTemplate(request), correlation_id, frame(rest), driver.clock_s())
         if deleted:
-            self._refused |= deleted
-            self._last, self._answered = request, None
+            self._unread |= dict.fromkeys(deleted, _Refusal(request))
             why = (
                 f"{broker_name(node_id)} is not known to have applied the deletion of their topic, and would lose them"
             )
@@ -116,8 +117,9 @@ class OldLogGuard:
             codec.CodecError: the response is malformed.
         """
         request = exchange.request
-        if request is self._last:
-            self._answered, self._answered_ms = exchange, now_ms
+        for topic in request.refused:
+            if (refusal := self._unread.get(topic.key)) is not None and refusal.request is request:
+                refusal.exchange, refusal.answered_ms = exchange, now_ms
         return with_errors(payload, request.api_version, request.refused, ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def _count_unproven(self, request: Request, why: str) -> None:

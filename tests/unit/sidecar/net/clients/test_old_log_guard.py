@@ -232,6 +232,26 @@ async def test_a_request_behind_a_refused_request_does_not_overtake_its_retry(ne
 
 
 @in_simulated_time
+async def test_the_refusal_of_one_topic_does_not_prolong_that_of_another(network):
+    async with running(network, write_barrier="effective") as scene:
+        await scene.recreate()
+        recreated_at = scene.sidecar.cluster.offset
+        await wait(1)
+        await scene.admin.ask(delete("later"))
+        # The leader applies the first deletion, and is stuck again before the second.
+        scene.topics.recover()
+        scene.topics.stuck.add(LEADER)
+        scene.sidecar.brokers[LEADER].position = recreated_at
+        await wait(1.5)
+        assert await scene.send("orders", "later") == {"orders": REFUSED, "later": REFUSED}
+        scene.sidecar.brokers[LEADER].position += 1
+        for _ in range(15):
+            await wait(0.02)
+            found = await scene.send("orders", "later")
+        assert found == {"orders": ACCEPTED, "later": REFUSED}
+
+
+@in_simulated_time
 async def test_a_large_request_that_arrives_in_pieces_is_inspected(network, monkeypatch):
     monkeypatch.setattr(fake_broker, "FRAME_BYTES_MAX", 1 << 23)
     async with running(network) as scene:
@@ -305,6 +325,7 @@ async def test_a_briefly_late_broker_that_shows_both_writes_at_once_is_refused(n
         assert await scene.send("orders") == {"orders": REFUSED}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("answers_probes", [True, False])
 @pytest.mark.parametrize("is_fenced_first", [True, False])
 @in_simulated_time
@@ -361,6 +382,7 @@ async def test_the_refusal_ends_although_the_log_gets_no_later_record(network):
         await scene.retry_until_accepted(within_s=3)
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_the_refusal_ends_although_the_controllers_are_down(network):
     async with running(network) as scene:
