@@ -261,7 +261,7 @@ class OldLogs:
             held, deletion = waiting.popleft()
             if deletion.bound.head_promised and (offset := held.write.bound.offset) is not None:
                 # The cluster refuses DescribeQuorum, and a `WriteSearch` has found the offset.
-                deletion.bound = Bound(visible=offset)
+                deletion.bound.resolve_by_position(offset)
             self._acknowledge(deletion)
         if not waiting:
             self._held.pop(connection, None)

@@ -273,7 +273,7 @@ async def test_a_large_response_gets_the_refused_partitions_too(network):
 @pytest.mark.logs("might append to the log of a deleted topic")
 @pytest.mark.parametrize("case", ["too large", "too many partitions", "unknown id"])
 @in_simulated_time
-async def test_a_request_with_unknown_topics_is_forwarded_and_counted(network, monkeypatch, case):
+async def test_a_request_with_unknown_topics_is_forwarded_and_counted(network, monkeypatch, case, caplog):
     monkeypatch.setattr(fake_broker, "FRAME_BYTES_MAX", 1 << 23)
     async with running(network) as scene:
         await scene.recreate(version=4)
@@ -285,6 +285,7 @@ async def test_a_request_with_unknown_topics_is_forwarded_and_counted(network, m
         await scene.producer.ask(sent)
         assert scene.sidecar.brokers[LEADER].asked_for(ApiKey.PRODUCE)[-1].payload == sent[4:]
         assert scene.unproven == 1
+        assert any("broker 2 might append to the log of a deleted topic" in text for _, text in logged(caplog))
 
 
 @in_simulated_time
