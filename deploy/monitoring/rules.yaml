@@ -235,7 +235,8 @@ groups:
           description: >-
             The sidecar has sent metadata reads to a broker that may be behind. Either the reads timed out, and
             consistency.on_timeout allows a stale response, or they would have delayed produce or fetch requests for
-            longer than consistency.stall_limit_ms. Check which brokers lag.
+            longer than consistency.stall_limit_ms. For Produce, a late broker may have appended records to the log of
+            a deleted topic. Check which brokers lag.
 
       - alert: TidegateDataDelayed
         expr: >-

@@ -241,7 +241,9 @@ function showWaits(metrics, brokers) {
   const gated = samples(metrics, "tidegate_stale_reads_prevented_total");
   const prevented = total(gated);
   const reads = sum(metrics, "tidegate_request_seconds_count", sameApi(gated));
-  const unproven = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "unproven");
+  const unconfirmed = samples(metrics, "tidegate_requests_total").filter(({ decision }) => decision === "unproven");
+  const unproven = total(unconfirmed.filter(sameApi(gated)));
+  const unchecked = total(unconfirmed) - unproven;
   const failed = total(samples(metrics, "tidegate_holds_total").filter(sameApi(gated)).filter(({ outcome }) => TONES[outcome] === "bad"));
   const routed = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "route");
   const isNeedless = !prevented && !routed && !unproven && !failed && !early && !notHeld && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
@@ -252,7 +254,8 @@ function showWaits(metrics, brokers) {
     : `of ${count(reads, "metadata read")}. A read is routed if the broker that the client asked is behind, slow or down.`)
     + (prevented || total(sent) ? "" : " The application has changed no metadata yet.")
     + (failed ? ` ${count(failed, "read")} failed.` : "")
-    + (unproven ? ` ${count(unproven, "read")} went to a broker that may have been behind.` : "");
+    + (unproven ? ` ${count(unproven, "read")} went to a broker that may have been behind.` : "")
+    + (unchecked ? ` ${count(unchecked, "Produce request")} went to a broker that may have had a deleted topic's log.` : "");
   at("prevented-detail").hidden = isNeedless;
   at("prevented").textContent = count(prevented, "read");
   at("prevented-words").textContent = "had to be routed or delayed because the broker lacked a write that was already acknowledged to the application."
