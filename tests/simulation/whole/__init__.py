@@ -10,8 +10,9 @@ From 1 200 000 000 on, most producers leave that port and pipeline, as librdkafk
 From 2 400 000 000 on, an operator's tool asks stuck and late brokers for their log directories and configs.
 From 2 700 000 000 on, that tool also alters a config of each broker, and reads that config.
 Seeds from 3 000 000 000 on are of another kind, with producers that have backlogs: see the package `producers`.
+Seeds from 4 000 000 000 on judge the exit code of `run -- COMMAND`: see the package `commands`.
 
-    run.py         what both kinds of seeds share
+    run.py         what all kinds of seeds share
     world.py       draws a seed's weather, and runs the rest
     network.py     sockets and lookups in memory; environment.py replaces clocks and random numbers
     tcp.py         sockets with bounded buffers and resets, and the stop of the sidecar alone

@@ -8,6 +8,7 @@ import time
 from collections import Counter, defaultdict
 from functools import partial
 
+from tests.simulation.whole.commands.world import COMMANDS_FROM, CommandWorld
 from tests.simulation.whole.producers.world import PRODUCERS_FROM, ProducerWorld
 from tests.simulation.whole.world import LIBRDKAFKA_FROM, World
 
@@ -15,7 +16,8 @@ show = partial(print, flush=True)
 
 
 def run_one(seed):
-    world = (ProducerWorld if seed >= PRODUCERS_FROM else World)(seed).run()
+    kind = CommandWorld if seed >= COMMANDS_FROM else ProducerWorld if seed >= PRODUCERS_FROM else World
+    world = kind(seed).run()
     for time_s, text in world.story:
         show(f"{time_s:8.3f} {text}")
     show(world.weather)
@@ -28,7 +30,10 @@ def run_many(seeds):
     """Seeds without busy writers hardly test freshness and usability, so they are counted separately."""
     kinds = defaultdict(lambda: Counter(seeds=0, failed=0))
     for seed in seeds:
-        if seed >= PRODUCERS_FROM:
+        if seed >= COMMANDS_FROM:
+            world = CommandWorld(seed)
+            counts = kinds["with a command"]
+        elif seed >= PRODUCERS_FROM:
             world = ProducerWorld(seed)
             counts = kinds["with busy producers"]
         else:

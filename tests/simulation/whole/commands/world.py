@@ -1,0 +1,186 @@
+"""Runs the command of one seed with its sidecar, and records the exit code and what the brokers hold at the exit."""
+
+import asyncio
+import contextlib
+
+from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
+from tests.simulation.whole.cluster import BROKERS
+from tests.simulation.whole.commands import plans
+from tests.simulation.whole.commands.brokers import CommandCluster
+from tests.simulation.whole.commands.oracles import ORACLES
+from tests.simulation.whole.logins import create_scram_user, keys_without_threads, scram_security
+from tests.simulation.whole.network import LateClock, Network
+from tests.simulation.whole.run import Run
+from tests.support.simulated_time import elapsed_s
+from tidegate.child_sidecar.starting import serve_until, why_no_login, why_unconfirmed
+from tidegate.cli.run_command import DRAIN_MS
+from tidegate.config.sidecar import SidecarConfig
+from tidegate.sidecar.app import App
+
+COMMANDS_FROM = 4_000_000_000
+PROBE = {"min_interval_ms": 40}
+"""The only setting that is not the default: with 2 ms, nearly all time of a run would go to probes."""
+FAULTY = 3
+"""The broker that a fault of one broker affects. The command writes at broker 1."""
+
+
+class CommandWorld(Run):
+    """
+    Attributes:
+        written: the value that the command's acknowledged writes have left in each register.
+        doubt: why `run` exits with 4; None if it exits with 0.
+        waited_s: the time from the command's end to the exit.
+        unapplied: the unfenced brokers that had not applied ``written`` at the exit.
+        unpublished: those of them whose responses did not include it either.
+        leaders: the brokers that lead the written topics.
+        at_head: the brokers whose image included the whole log at the exit.
+        refusing: the brokers that refused connections at the exit.
+    """
+
+    def __init__(self, seed, plan=None):
+        super().__init__(seed, ORACLES)
+        self.plan = self.weather = plan or plans.draw(self._dice("plan"))
+        self.addresses = {DIRECT: BROKERS}
+        self.written = {}
+        self._loop = Network(LateClock(self._dice("clock"), 0.0002), 0.0002)
+        self._faults = []
+
+    @property
+    def warnings(self):
+        return [text for _, text in self.story if text.startswith("WARNING")]
+
+    def counts(self):
+        return {"exits with 4": int(self.doubt is not None)}
+
+    async def _run(self):
+        plan = self.plan
+        self.cluster = CommandCluster(self.note, has_noops=plan.has_noops, has_offsets=plan.hidden != "offsets")
+        with self.cluster.like_kafka(), keys_without_threads():
+            async with self.cluster:
+                await self._prepare()
+                await self._run_command()
+                for fault in self._faults:
+                    fault.cancel()
+
+    async def _ask(self, route, *requests):
+        with contextlib.closing(Client(self, route, "command", 1)) as client:
+            await client.connect()
+            return await client.ask(*requests)
+
+    async def _prepare(self):
+        """Creates an old topic, and the user of the sidecar, as an earlier step of the job."""
+        plan, cluster = self.plan, self.cluster
+        await self._ask(DIRECT, _request([Register("topic", "old")], 1))
+        if plan.hidden == "head":
+            # Once the cluster has any ACL, a user without an ACL may not describe it.
+            api_key, version, body = Register("acl", "kafka-cluster").write(1, 0)
+            body["creations"][0] |= {"resource_type": 4, "operation": 8}
+            await self._ask(DIRECT, (api_key, version, body))
+        await asyncio.sleep(1)
+        if plan.fault == "one refuses the login":
+            self._start(self._get_stuck(FAULTY))
+        elif plan.fault == "one is never reached":
+            cluster.block(FAULTY)
+            self._start(self._get_stuck(FAULTY))
+        await self._ask(DIRECT, create_scram_user("job"))
+        await asyncio.sleep(0.1)
+
+    async def _run_command(self):
+        servers = ["{}:{}".format(*BROKERS[1])]
+        cluster = {"bootstrap_servers": servers, "security": scram_security("job"), "probe": PROBE}
+        config = SidecarConfig.model_validate({"cluster": cluster, "consistency": {"write_barrier": self.plan.barrier}})
+        ready = asyncio.Event()
+        app = App(config, lambda _line: ready.set())
+        running = asyncio.create_task(app.run())
+        await ready.wait()
+        no_login = why_no_login(app)
+        bind = app.config.listeners[0].bind
+        self.addresses[THROUGH] = dict.fromkeys(BROKERS, (bind.host, bind.port))
+        ended = asyncio.create_task(self._command())
+        await serve_until(ended, app, running, DRAIN_MS, is_strict=lambda _: True)
+        self.waited_s = elapsed_s() - ended.result()
+        self.doubt = why_unconfirmed(app, no_login)
+        self.note(f"run exits with {0 if self.doubt is None else f'4: {self.doubt}'}")
+        self._record_brokers()
+
+    async def _command(self):
+        """Returns the time at which the command has ended."""
+        plan = self.plan
+        await asyncio.sleep(self._dice("start").uniform(0.2, 1.5))
+        if plan.fault == "all lag":
+            # NoOp records keep arriving late, so the brokers' offsets rise although they lack the writes.
+            for broker in self.cluster.backend.brokers.values():
+                broker.replay_delay_ms = round(1000 * plan.fault_s)
+            await asyncio.sleep(plan.fault_s)
+        with contextlib.closing(Client(self, DIRECT if plan.bypasses else THROUGH, "command", 1)) as client:
+            await client.connect()
+            self._begin_fault()
+            for registers, value in plans.JOBS[plan.job]:
+                response = await client.ask(_request(registers, value))
+                results = response.get("topics") or response["responses"]
+                assert not any(result["error_code"] for result in results)
+                self.written |= dict.fromkeys(registers, value)
+        if plan.fault == "one begins to refuse the login":
+            self._start(self.cluster.reject_logins(FAULTY, plan.fault_s))
+            await asyncio.sleep(1)
+        for node_id, port in self.cluster.ports.items():
+            if plan.fault == "the command stops the cluster":
+                self.cluster.block(node_id)
+            elif plan.fault == "the network fails":
+                port.is_unreachable = True
+                port.pause()
+        self.note("the command has ended")
+        return elapsed_s()
+
+    def _begin_fault(self):
+        plan, cluster = self.plan, self.cluster
+        match plan.fault:
+            case "one is late" | "one begins to refuse the login":
+                self._start(self._get_stuck(FAULTY))
+            case "all are late" | "the command stops the cluster" | "the network fails":
+                for node_id in BROKERS:
+                    self._start(self._get_stuck(node_id))
+            case "one creates logs":
+                cluster.create_logs_slowly(FAULTY, plan.fault_s)
+            case "all create logs":
+                for node_id in BROKERS:
+                    cluster.create_logs_slowly(node_id, plan.fault_s)
+            case "one pauses while it creates logs":
+                cluster.create_logs_slowly(FAULTY, plan.fault_s, lambda: self._start(self._pause(FAULTY)))
+
+    def _start(self, fault):
+        self._faults.append(asyncio.create_task(fault))
+
+    async def _get_stuck(self, node_id):
+        with self.cluster.stuck(node_id):
+            await asyncio.sleep(self.plan.fault_s)
+
+    async def _pause(self, node_id):
+        await asyncio.sleep(0.5)
+        await self.cluster.pause_broker(node_id, self.plan.fault_s - 0.5)
+
+    def _record_brokers(self):
+        cluster = self.cluster
+        unfenced = [node_id for node_id in BROKERS if node_id not in cluster.fenced_anywhere()]
+
+        def lacks(node_id, *, is_applied):
+            # A deleted topic counts as applied once the broker no longer lists it.
+            return any(
+                cluster.value_at(node_id, register, is_applied=is_applied and value) != value
+                for register, value in self.written.items()
+            )
+
+        self.unapplied = {node_id for node_id in unfenced if lacks(node_id, is_applied=True)}
+        self.unpublished = {node_id for node_id in unfenced if lacks(node_id, is_applied=False)}
+        self.leaders = cluster.leaders_of(register.topic for register in self.written)
+        head = cluster.backend.head_offset
+        self.at_head = {node_id for node_id in BROKERS if cluster.backend.broker(node_id).publication.offset >= head}
+        self.refusing = {node_id for node_id, port in cluster.ports.items() if port.is_blocked}
+
+
+def _request(registers, value):
+    """Returns one request that writes all these registers. Every broker gets a replica of a new topic."""
+    api_key, version, body = registers[0].write(value, 30_000)
+    if "topics" in body:
+        body["topics"] = [body["topics"][0] | {"name": each.topic, "replication_factor": 3} for each in registers]
+    return api_key, version, body
