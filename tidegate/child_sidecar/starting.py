@@ -15,6 +15,7 @@ from tidegate.sidecar.core.cluster.guarantee import no_head
 from tidegate.sidecar.core.cluster.ids import broker_names
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
+from tidegate.sidecar.core.routing.writes.doubts import Doubt, is_usable, listed_brokers
 from tidegate.sidecar.core.routing.writes.final_wait import WAIT_MS_MAX
 from tidegate.sidecar.net.clients.sockets import Sockets
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
@@ -30,6 +31,7 @@ READY_INTERVAL_S_MAX: Final = 0.1
 TRIES: Final = 5
 HEAD_TIMEOUT_S: Final = 10.0
 """How long `why_no_head` waits for the first DescribeQuorum response. A later refusal is only in the sidecar's log."""
+_NO_COMMAND: Final = "No command can confirm them, because the brokers report no metadata offsets"
 
 
 class Addresses(NamedTuple):
@@ -160,20 +162,43 @@ def why_unconfirmed(app: App, no_login: str | None) -> str | None:
     `no_login` is the result of `why_no_login` at the start.
     """
     gate, cluster = app.driver.core.gate, app.driver.core.cluster
-    if no_login and not has_logged_in(app) and gate.barrier.has_seen_write:
+    if not has_logged_in(app) and gate.barrier.has_seen_write:
+        cause = f". The cause: {no_login}" if no_login else ""
         return (
             "its metadata changes are not confirmed, because the sidecar has never logged in to the brokers. "
-            f"Pass a login with --command-config FILE. The cause: {no_login}"
+            f"Pass a login with --command-config FILE{cause}"
         )
-    if node_ids := gate.final_wait.failed_at:
-        # Without the log head, `wait` fails unless an option names something that it can check.
-        option = " --require-guarantee degraded" if cluster.lacks_head else ""
-        option = " --topic NAME" if cluster.has_no_offsets else option
-        return (
-            f"after {WAIT_MS_MAX // 1000} s its metadata changes are not known to be applied on "
-            f"{broker_names(node_ids)}. Run `tidegate wait{option}` before you rely on them"
-        )
-    return None
+    if not (failures := gate.final_wait.failures):
+        return None
+    worst = max(failures.values())
+    whose = "its" if app.driver.counters.opened["client"] else "the cluster's latest"
+    unknown = f"{whose} metadata changes are not known to be applied on {broker_names(list(failures))}"
+    if worst is Doubt.LATE:
+        unknown = f"after {WAIT_MS_MAX // 1000} s {unknown}"
+    refused_logins = cluster.obstacles.refused_logins
+    if refusing := [node_id for node_id in failures if node_id in refused_logins]:
+        unknown += f". The sidecar cannot log in at {broker_names(refusing)}: {refused_logins[refusing[0]]}"
+    return f"{unknown}. {_remedy(app, worst)}"
+
+
+def _remedy(app: App, doubt: Doubt) -> str:
+    """Returns what the user can do about unconfirmed writes.
+
+    Only a plain `tidegate wait` is advised. With an option that lets it do without the log head, `wait` may succeed
+    while a change is still missing.
+    """
+    gate, cluster = app.driver.core.gate, app.driver.core.cluster
+    if cluster.lacks_head or (cluster.head_is_refused and cluster.validator.stands_still):
+        cause = no_head(cluster.head_tracker.refusals.values())
+        return f"No command can confirm them with this login, because {cause}"
+    if doubt is Doubt.DENIED:
+        permissions = " and ".join(gate.barrier.lifecycle.unfound.denied)
+        return f"The sidecar's principal lacks {permissions}; grant that for the next run. {_NO_COMMAND}"
+    if doubt is Doubt.UNCHECKED:
+        return f"They are too large to check; send fewer changes at a time. {_NO_COMMAND}"
+    if any(is_usable(broker, cluster) and not broker.positions for broker in listed_brokers(cluster)):
+        return _NO_COMMAND
+    return "Run `tidegate wait` before you rely on them"
 
 
 async def serve_until(
@@ -188,11 +213,17 @@ async def serve_until(
 
     Args:
         drain_ms: how long the sidecar still serves clients that are connected after the program has ended.
-        is_strict: takes the result of `ended`, and returns whether the `FinalWait` is strict.
+        is_strict: takes the result of `ended`, and returns whether the `FinalWait` is strict. If no client has
+            connected, a strict wait covers the whole metadata log, because the program may have bypassed the sidecar.
     """
     await asyncio.wait((ended, running), return_when=asyncio.FIRST_COMPLETED)
     if not running.done():
-        app.driver.handle(ProgramEnded(is_strict(ended.result())))
+        gate = app.driver.core.gate
+        # Without a login, the sidecar can confirm nothing, so a strict wait would last its whole time in vain.
+        is_awaited = is_strict(ended.result()) and has_logged_in(app)
+        if is_awaited and not app.driver.counters.opened["client"]:
+            gate.final_wait.verdict.include_whole_log(gate.checks)
+        app.driver.handle(ProgramEnded(is_awaited))
     # The sidecar's core has a timeout for this wait.
     while app.driver.core.gate.final_wait.is_waiting and not running.done():
         await asyncio.wait((running,), timeout=READY_INTERVAL_S)

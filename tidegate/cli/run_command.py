@@ -205,8 +205,9 @@ async def _serve(start: Start, parent: socket.socket) -> str | None:
     result = ended.result() if ended.done() else b""
     if result and not app.driver.counters.opened["client"]:
         log.warning(
-            "no client connected to the sidecar: if the command used Kafka, it connected directly to the brokers. "
-            "Make the command use the address in KAFKA_BOOTSTRAP_SERVERS, or put {bootstrap} in its arguments"
+            "no client connected to the sidecar, so the command either did not need Kafka or connected directly to "
+            "the brokers. A command uses the sidecar through the address in KAFKA_BOOTSTRAP_SERVERS, or through "
+            "{bootstrap} in its arguments"
         )
     return why_unconfirmed(app, no_login) if result == _SUCCEEDED else None
 

@@ -67,11 +67,12 @@ class ProbeOpened:
 class ProbeClosed:
     """Reports that the probe connection to a broker has closed, or could not be opened.
 
-    ``cause`` is one of a fixed set of strings.
+    ``cause`` is one of a fixed set of strings. ``is_refused`` says that nothing listens at the broker's address.
     """
 
     node_id: NodeId
     cause: str
+    is_refused: bool = False
 
 
 @dataclass(frozen=True, slots=True)

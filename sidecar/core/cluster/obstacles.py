@@ -8,7 +8,7 @@ the sidecar does not ask for the offset.
 from typing import Final
 
 from tidegate.sidecar.core.cluster.actions import ClusterTurn
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 
 THROTTLE_MS_MIN: Final = 250
 """A broker is marked as throttled if a quota delays a request for its metadata offset by at least this time.
@@ -24,6 +24,7 @@ class Obstacles:
 
     Attributes:
         refused_logins: the brokers at which the sidecar cannot log in, each with the reason.
+        refused_connections: the brokers that have refused the latest probe connection, each with the logical time.
         misdirected: the brokers at whose address a different broker has responded.
         false_positions: the brokers that report a value which cannot be a metadata offset.
         throttled_until_ms: the time until which each broker is treated as throttled.
@@ -31,11 +32,19 @@ class Obstacles:
 
     def __init__(self, turn: ClusterTurn) -> None:
         self.refused_logins: dict[NodeId, str] = {}
+        self.refused_connections: dict[NodeId, Seq] = {}
         self.misdirected: set[NodeId] = set()
         self.false_positions: set[NodeId] = set()
         self.throttled_until_ms: dict[NodeId, float] = {}
         self._other_address_until_ms: dict[NodeId, float] = {}
         self._turn = turn
+
+    def record_connection(self, node_id: NodeId, *, is_refused: bool) -> None:
+        """Records whether a broker has refused the sidecar's latest attempt to open a probe connection."""
+        if is_refused:
+            self.refused_connections[node_id] = self._turn.seq
+        else:
+            self.refused_connections.pop(node_id, None)
 
     def record_unprobed_address(self, node_id: NodeId) -> None:
         """Records that a client's metadata read was sent to an unprobed address of this broker."""
@@ -49,6 +58,7 @@ class Obstacles:
 
     def forget(self, node_id: NodeId) -> None:
         """Discards the recorded problems of a broker."""
+        self.refused_connections.pop(node_id, None)
         for brokers in (self.misdirected, self.false_positions):
             brokers.discard(node_id)
         for by_broker in (self.refused_logins, self.throttled_until_ms, self._other_address_until_ms):

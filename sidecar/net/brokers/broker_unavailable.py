@@ -53,17 +53,19 @@ class BrokerUnavailable(Exception):
 
     Attributes:
         is_early_close: the broker closed the connection before sending anything, as it does at a connection limit.
+        is_refused: the host has refused the connection, because nothing listens on the port.
     """
 
-    def __init__(self, cause: Cause, message: str, *, is_early_close: bool = False) -> None:
+    def __init__(self, cause: Cause, message: str, *, is_early_close: bool = False, is_refused: bool = False) -> None:
         # The message may quote a broker, and callers print one line for each server, so line breaks must go.
         super().__init__(one_line(message))
         self.cause: Cause = cause
         self.is_early_close = is_early_close
+        self.is_refused = is_refused
 
     def reworded(self, message: str) -> Self:
         """Returns a copy of this error with another message."""
-        return type(self)(self.cause, message, is_early_close=self.is_early_close)
+        return type(self)(self.cause, message, is_early_close=self.is_early_close, is_refused=self.is_refused)
 
 
 class AddressForbidden(BrokerUnavailable):
@@ -114,7 +116,7 @@ def connect_error(
         case ssl.SSLError():
             return BrokerUnavailable("tls", explain_tls(error, tls.server_hostname if tls else host, advice))
         case ConnectionRefusedError():
-            return BrokerUnavailable("connect", "cannot connect: Connection refused")
+            return BrokerUnavailable("connect", "cannot connect: Connection refused", is_refused=True)
         case ConnectionError() if tls is not None:
             message = (
                 f"the connection was closed during the TLS handshake: {_STARTING_OR}the port does not use TLS "

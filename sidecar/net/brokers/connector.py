@@ -9,7 +9,7 @@ import asyncio
 import copy
 import shlex
 from collections import deque
-from collections.abc import Callable, Hashable, Sequence, Set
+from collections.abc import Callable, Collection, Hashable, Sequence, Set
 from enum import Enum
 from typing import Final, final
 
@@ -270,10 +270,7 @@ class Connector:
         connection, failures = await first_success(addresses, attempt, delay_s=NEXT_ADDRESS_S, further=further)
         if connection is None:
             try:
-                # The error from an address that has responded is more informative than a refusal or a timeout.
-                raise self._with_remedy(
-                    min(failures.values(), key=lambda error: error.cause in ("connect", "timeout")), server
-                )
+                raise self._with_remedy(_most_informative(failures.values()), server)
             finally:
                 # Otherwise the error and its traceback would form a reference cycle.
                 failures.clear()
@@ -330,3 +327,13 @@ class Connector:
             await asyncio.sleep(
                 begun_s[0] + WINDOW_S - now_s + (0 if priority is Priority.PROBE else _NON_PROBE_DELAY_S)
             )
+
+
+def _most_informative(errors: Collection[BrokerUnavailable]) -> BrokerUnavailable:
+    """Chooses the error to report if all addresses of a server have failed.
+
+    The error from an address that has responded is more informative than a refusal or a timeout. A refusal says more
+    than an address that cannot be used at all, such as the IPv6 address of ``localhost`` in a container.
+    """
+    error = min(errors, key=lambda each: each.cause in ("connect", "timeout"))
+    return next((each for each in errors if each.is_refused), error) if error.cause == "connect" else error

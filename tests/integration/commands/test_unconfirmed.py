@@ -4,7 +4,7 @@ import os
 import re
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import psutil
 import pytest
@@ -98,17 +98,41 @@ def test_it_exits_with_4_if_a_broker_is_stuck(cluster):
         assert (code, "waiting" in errors) == (0, False)
 
 
-@pytest.mark.parametrize("hidden", ["head", "offsets"])
-def test_the_advised_wait_works_without_the_log_head(cluster, hidden):
+@pytest.mark.parametrize("hidden", ["nothing", "head", "offsets"])
+def test_an_advised_command_fails_while_no_broker_has_the_change(cluster, hidden):
     with hiding(cluster, hidden) as bootstrap, connected(bootstrap, "--brokers", "2") as process:
-        cluster.lag(STUCK_MS, broker=2)
+        for node_id in (1, 2):
+            cluster.lag(STUCK_MS, broker=node_id)
         code, errors = ends(process)
         assert code == 4, errors
-        cluster.lag(0, broker=2)
-        (advice,) = re.findall(f"{SUCCEEDED}.* Run `(.*)`", errors)
-        command = [sys.executable, "-m", *advice.replace("NAME", "orders").split(), "--bootstrap", bootstrap]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, has_topic(cluster, 2)) == (0, True), done.stderr
+        (message,) = re.findall(f"{SUCCEEDED}.*", errors)
+        advised = re.findall("`(tidegate .*?)`", message)
+        assert (advised, "No command can confirm" in message) == (
+            (["tidegate wait"], False) if hidden == "nothing" else ([], True)
+        )
+        for advice in advised:
+            command = [sys.executable, "-m", *advice.split(), "--bootstrap", bootstrap]
+            assert subprocess.run([*command, "--timeout", "5s"], capture_output=True, check=False).returncode == 1
+            for node_id in (1, 2):
+                cluster.lag(0, broker=node_id)
+            assert subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+def test_it_waits_for_a_command_that_bypasses_the_sidecar(cluster):
+    with connected(cluster.bootstrap, login={"bootstrap.servers": cluster.bootstrap}) as process:
+        cluster.lag(4000, broker=2)
+        code, errors = ends(process)
+    assert (code, has_topic(cluster, 2)) == (0, True), errors
+    assert "no client connected to the sidecar, so the command either did not need Kafka or" in errors
+
+
+def test_a_command_may_stop_its_cluster():
+    with ExitStack() as stopping:
+        cluster = stopping.enter_context(BackendThread(embedded(controllers=1, brokers=2)))
+        with connected(cluster.bootstrap, login={"bootstrap.servers": cluster.bootstrap}, writes=False) as process:
+            stopping.close()
+            code, errors = ends(process)
+    assert (code, "because every broker refuses connections" in errors) == (0, True), errors
 
 
 def test_another_exit_code_stays(cluster):

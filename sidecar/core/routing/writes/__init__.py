@@ -40,7 +40,8 @@ The other modules handle special cases:
   tell a client of these topics. If a listing of all topics is not held, `early_listings` delays the first request for
   such a topic.
 - `write_searches` confirms writes on a cluster that does not report the log head or the brokers' metadata offsets.
-- `unfound_writes` keeps the writes that such a search has not confirmed, for `final_wait`.
+- `final_wait` delays the sidecar's exit. `unfound_writes` keeps the unconfirmed writes for it, `final_checks` builds
+  their checks, and `verdict` and `doubts` decide the exit code.
 - `old_logs` remembers the brokers that may still append records to the logs of a deleted topic.
 - `unlisted_brokers` releases a held response before the client closes its connection to a broker that has left.
 """

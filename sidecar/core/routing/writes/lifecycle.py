@@ -59,16 +59,32 @@ class Lifecycle:
     Attributes:
         pending: the pending writes, in the order in which their responses were sent.
         expired: the expired writes, merged into one `Write` without names.
-        unfound: the unconfirmed writes from a time when the cluster did not support pending writes.
+        unfound: the writes that `FinalWait` has to take up again.
     """
 
     def __init__(self, purgatory: Purgatory, given_up: GivenUpBrokers) -> None:
         self.pending: list[Write] = []
         self.expired: Write | None = None
-        self.unfound = UnfoundWrites()
+        self.unfound = UnfoundWrites(purgatory)
         self._unapplied: deque[tuple[float, Write]] = deque(maxlen=WRITES_MAX)
         self._purgatory = purgatory
         self._given_up = given_up
+
+    @property
+    def supports_pending(self) -> bool:
+        """Whether the sidecar can track pending writes on this cluster. For that, the cluster must answer
+        DescribeQuorum, and every live broker must report its metadata offset.
+
+        On other clusters, a write can be confirmed only by its checks.
+        """
+        cluster = self._purgatory.cluster
+        return not (cluster.head_is_refused or cluster.has_no_offsets or cluster.without_position)
+
+    def counts_at_the_end(self, write: Write) -> bool:
+        """Returns whether `FinalWait` has to confirm a write. Auto-created topics count only if a client of this
+        sidecar may have created them, and only while the cluster supports pending writes.
+        """
+        return not write.is_foreign and (write.delays_metadata or self.supports_pending)
 
     @property
     def unconfirmed(self) -> Sequence[Write]:
@@ -120,6 +136,9 @@ class Lifecycle:
             has_timed_out: requests to a group coordinator do not wait any longer either.
         """
         purgatory = self._purgatory
+        # On other clusters, `WriteBarrier.acknowledge` adds a held write together with its checks.
+        if (write.state is State.PENDING or self.supports_pending) and self.counts_at_the_end(write):
+            self.unfound.add_without_checks(write)
         if write.state is State.PENDING:
             self.pending.remove(write)
         is_deletion = write.deleted and purgatory.settings.write_barrier.awaits_effect and not write.bound.head_promised
@@ -140,6 +159,7 @@ class Lifecycle:
         """Passes a new head of the metadata log to the unconfirmed writes, because their offsets may be unknown."""
         for write in self.unconfirmed:
             write.resolve(head)
+        self.unfound.head_confirmed(head)
 
     def drop_failed(self) -> None:
         """Drops the pending writes that were possibly never committed, because their response was an error such as a
@@ -150,16 +170,17 @@ class Lifecycle:
         cluster = self._purgatory.cluster
         for write in [write for write in self.pending if write.may_not_exist]:
             self.pending.remove(_move(write, State.DROPPED))
-        if self.expired is not None and self.expired.may_not_exist and not cluster.head_tracker.replaying:
-            self.expired.bound.relax_for_outage(cluster.highest_position)
+        for merged in (self.expired, self.unfound.merged):
+            if merged is not None and merged.may_not_exist and not cluster.head_tracker.replaying:
+                merged.bound.relax_for_outage(cluster.highest_position)
 
     def reset(self) -> None:
-        """Forgets the pending writes' offsets and the other lists, because the metadata log was replaced."""
+        """Forgets all offsets, and the expired and unapplied writes, because the metadata log was replaced."""
         for write in self.pending:
             write.on_reset()
         self.expired = None
         self._unapplied.clear()
-        self.unfound.clear()
+        self.unfound.reset()
 
 
 def _move(write: Write, state: State) -> Write:

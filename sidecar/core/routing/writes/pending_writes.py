@@ -46,12 +46,8 @@ class PendingWrites(DelayedOperation):
 
     @property
     def is_supported(self) -> bool:
-        """Whether the sidecar can track pending writes on this cluster. For that, the cluster must answer
-        DescribeQuorum, and every live broker must report its metadata offset.
-
-        On other clusters, a write can be confirmed only while its response is held.
-        """
-        return not (self.cluster.head_is_refused or self.cluster.has_no_offsets or self.cluster.without_position)
+        """Whether the sidecar can track pending writes on this cluster (see `Lifecycle.supports_pending`)."""
+        return self.lifecycle.supports_pending
 
     def has_write_before(self, seq: Seq) -> bool:
         """Returns whether the list has a write that became pending before ``seq``. ``seq`` is a time on the sidecar's

@@ -1,121 +1,286 @@
-"""Keeps the latest unconfirmed writes on a cluster that does not report the log head or the brokers' metadata offsets,
-so that `FinalWait` can repeat their checks.
+"""Remembers each acknowledged write that was not confirmed at every listed broker when the sidecar stopped waiting for
+it. `FinalWait` takes these writes up again.
 
-On such a cluster, a `WriteSearch` asks the brokers for the written object, but only until ``wait_timeout_ms``. If the
-search has found the write's offset, that offset confirms the write. Otherwise only the object itself can.
+If the cluster reports the log head and every broker's metadata offset, one offset stands for all these writes. On any
+other cluster, each write keeps its checks (`final_checks`), which are used as in a `WriteSearch`:
 
-A broker never shows an object that a later write has replaced. So if that may have happened, a broker counts as late
-only if another broker still shows the object.
+- A broker without a metadata offset has to pass the checks itself.
+- Without the log head, the first broker that passes the checks locates the write. The other brokers are then confirmed
+  by their offsets, or by checks that they pass after they have reached the write's offset.
+
+Unlike a search, this module never assumes that a broker has a write.
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.view import Broker
+from tidegate.sidecar.core.cluster.view import Broker, Head
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, DelayedOperation
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckReader, CheckRequests
+from tidegate.sidecar.core.exchanges.names import Names
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, DelayedOperation, Purgatory
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckRequests
+from tidegate.sidecar.core.routing.writes.doubts import Doubt, doubt_without_checks, is_usable, listed_brokers
+from tidegate.sidecar.core.routing.writes.final_checks import FinalChecks, FinalVerifier, overwritten_by
 from tidegate.sidecar.core.routing.writes.write import Write
+from tidegate.sidecar.core.sessions.bounds import AfterBroker
 
-WRITES_MAX: Final = 16
-"""The largest number of writes in the list. When the list is full, the oldest write is dropped.
-
-A broker that has the latest writes has the earlier writes too, if the cluster has a single metadata log.
-"""
+BYTES_MAX: Final = 33_554_432
+"""The most memory for the writes that keep their checks. Above this limit, the oldest writes lose their checks."""
+_ENTRY_BYTES: Final = 8192
+"""The memory that is counted for a write besides its request and response."""
+CHECKED_MAX: Final = 16
+"""How many writes have checks in flight at a time."""
 
 
 class UnfoundWrite:
-    """A write that some broker was not known to have when its response was sent, and the checks for that write.
+    """A write that is not confirmed at some broker, together with its checks.
 
     Attributes:
-        may_be_gone: the written object possibly exists at no broker, because the write has failed or was overwritten.
+        may_recreate: a broker may still have an older topic of the same name, whose logs would pass the checks.
     """
 
-    def __init__(self, requests: CheckRequests, exchange: Exchange, response: bytes, write: Write) -> None:
-        self.write = write
-        self.may_be_gone = write.may_not_exist
+    def __init__(self, requests: CheckRequests, exchange: Exchange, checks: FinalChecks, write: Write) -> None:
+        self.checks = checks
+        self.may_recreate = False
         self._requests = requests
         self._purgatory = requests.purgatory
+        self._cluster = requests.purgatory.cluster
         self._writer = exchange.connection
-        self._reader = CheckReader(exchange.request, response)
-        # The first step frees a response that is too large for checks.
-        self._reader.decode_next_part()
-        self._verifiers: dict[NodeId, BrokerVerifier] = {}
-        self._is_gone = False
+        self._searched: Write | None = write
+        self._own = Write(requests, Names(), needs_effect=write.needs_effect)
+        self._read_back = write.read_back
+        # A client that asks the controller not to wait takes REQUEST_TIMED_OUT for success.
+        expects_timeout = write.changes_partitions and exchange.request.timeout_ms <= 0
+        self._may_not_exist = write.may_not_exist and not expects_timeout
+        self._was_never_made = False
+        self._verifiers: dict[NodeId, FinalVerifier] = {}
+        # For each broker that has finished its checks: a promise for its metadata offset at that time.
+        self._finished: dict[NodeId, AfterBroker] = {}
 
-    def not_found_at(self, brokers: Sequence[Broker]) -> set[NodeId]:
-        """Returns the ids of those of ``brokers`` at which only a check can confirm the write, and none has yet."""
-        if self._is_gone:
-            return set()
-        cluster = self._purgatory.cluster
-        finished = {node_id for node_id, verifier in self._verifiers.items() if verifier.result is not None}
-        has_offset = not self.write.bound.head_promised
-        node_ids = {broker.node_id for broker in brokers if not (has_offset and cluster.has_position(broker))}
-        return node_ids - finished - self.write.found.keys()
+    @property
+    def write(self) -> Write:
+        """The `Write` that has the write's offset, or a promise for it. It ignores an offset that is only assumed."""
+        searched = self._searched
+        return self._own if searched is None or searched.bound.head_promised or searched.is_assumed else searched
+
+    @property
+    def is_asking(self) -> bool:
+        """Whether some broker has not finished its checks yet."""
+        return any(verifier.result is None for verifier in self._verifiers.values())
+
+    @property
+    def denied(self) -> set[str]:
+        """The permissions for which brokers have refused checks."""
+        return {each.denied for each in self._verifiers.values() if each.denied and each.result is CheckResult.UNKNOWN}
+
+    def reset(self) -> None:
+        """Forgets the write's offset and the results of its checks."""
+        self._searched = None
+        self._own.on_reset()
+        self._stop_checks()
+
+    def doubt_at(self, broker: Broker) -> Doubt:
+        """Returns why the write is not confirmed at this broker."""
+        cluster, write = self._cluster, self.write
+        if self._was_never_made:
+            return Doubt.NONE
+        if broker.node_id in cluster.obstacles.refused_logins:
+            return Doubt.LATE
+        if not cluster.has_position(broker):
+            doubt = self._doubt_without_offset(broker)
+        elif not self._lacks_head or write.is_proven_at(broker):
+            doubt = doubt_without_checks(write, broker, cluster)
+        elif write.bound.head_promised:
+            is_hopeless = self._result_at(broker) is CheckResult.UNKNOWN and not self._was_shown
+            doubt = Doubt.NEEDS_HEAD if is_hopeless else Doubt.LATE
+        else:
+            doubt = Doubt.NONE if self._result_at(broker) is CheckResult.SHOWN else Doubt.LATE
+        # A write that has failed was not acknowledged, so it needs no confirmation that is impossible.
+        return Doubt.NONE if self._may_not_exist and doubt is not Doubt.LATE else doubt
+
+    def _doubt_without_offset(self, broker: Broker) -> Doubt:
+        if broker.node_id in self._read_back:
+            return Doubt.NONE if self._read_back[broker.node_id] else Doubt.UNPROVABLE
+        if (result := self._result_at(broker)) is None:
+            return Doubt.LATE
+        if result is CheckResult.SHOWN and (self.checks.shows_effect or not self._awaits_effect):
+            return Doubt.NONE
+        if not self.checks.is_readable:
+            return Doubt.UNCHECKED
+        if result is CheckResult.UNKNOWN and self._verifiers[broker.node_id].denied:
+            return Doubt.DENIED
+        # The broker's offset has never moved. It is no real offset only if it stays behind a log head even now.
+        is_constant = not self._cluster.head_is_refused and self._finished[broker.node_id].resolved_by(broker)
+        return Doubt.UNPROVABLE if is_constant or not broker.positions else Doubt.LATE
 
     def send_checks(self, waiter: DelayedOperation, brokers: Sequence[Broker]) -> float | None:
-        """Works like `Write.send_checks`. All of ``brokers`` are asked, to find out whether the object still exists."""
-        if not self.not_found_at(brokers):
-            return NEVER_MS
-        if not self._reader.decode_next_part():
+        """Works like `Write.send_checks`."""
+        if not self.checks.build_next_part():
             return None
-        retry_ms = min((self._verifier_of(waiter, broker).ask() for broker in brokers if broker.up), default=NEVER_MS)
-        if any(verifier.result is CheckResult.SHOWN for verifier in self._verifiers.values()):
-            return retry_ms
-        # If a broker has shown the object earlier, somebody who bypasses the sidecar may have overwritten it since.
-        if self.may_be_gone or any(self.write.found.values()):
-            gone_ms = waiter.since_ms + self._purgatory.settings.wait_timeout_ms
-            self._is_gone = self._purgatory.turn.now_ms >= gone_ms and all(broker.up for broker in brokers)
-            return min(retry_ms, gone_ms) if self._purgatory.turn.now_ms < gone_ms else retry_ms
-        return retry_ms
+        self._locate()
+        if self._may_not_exist and self.write.bound.head_promised and not self._was_shown:
+            waited_ms = self._purgatory.turn.now_ms - waiter.since_ms
+            self._was_never_made = waited_ms >= self._purgatory.settings.wait_timeout_ms
+        asked = [broker for broker in brokers if self.doubt_at(broker) is Doubt.LATE and self._may_ask(broker)]
+        return min((self._verifier_of(waiter, broker).ask() for broker in asked), default=NEVER_MS)
 
-    def _verifier_of(self, waiter: DelayedOperation, broker: Broker) -> BrokerVerifier:
+    @property
+    def _awaits_effect(self) -> bool:
+        return self._purgatory.settings.write_barrier.awaits_effect
+
+    @property
+    def _lacks_head(self) -> bool:
+        return self.write.head is None and self._cluster.head_is_refused
+
+    @property
+    def _was_shown(self) -> bool:
+        return bool(self._read_back) or any(each.result is CheckResult.SHOWN for each in self._verifiers.values())
+
+    def _result_at(self, broker: Broker) -> CheckResult | None:
+        verifier = self._verifiers.get(broker.node_id)
+        return verifier.result if verifier is not None and verifier.incarnation == broker.incarnation else None
+
+    def _may_ask(self, broker: Broker) -> bool:
+        """Returns whether the result of the checks would count at this broker."""
+        if not is_usable(broker, self._cluster):
+            return False
+        if not self._cluster.has_position(broker):
+            return True
+        bound = self.write.bound
+        shows_effect = self.checks.shows_effect and not self.may_recreate
+        return self._lacks_head and (bool(bound.head_promised) or (shows_effect and bound.is_shown_by(broker)))
+
+    def _verifier_of(self, waiter: DelayedOperation, broker: Broker) -> FinalVerifier:
         verifier = self._verifiers.get(broker.node_id)
         if verifier is None or verifier.incarnation != broker.incarnation:
-            can_show_effect = self._reader.shows_effect or not self._purgatory.cluster.has_position(broker)
-            in_effect = self._purgatory.settings.write_barrier.awaits_effect and can_show_effect
-            verifier = self._verifiers[broker.node_id] = BrokerVerifier(
-                self._requests, waiter, broker, self._reader.checks, self._writer, in_effect=in_effect
+            is_locating = self._cluster.has_position(broker) and self.write.bound.head_promised
+            in_effect = self._awaits_effect and not is_locating
+            verifier = self._verifiers[broker.node_id] = FinalVerifier(
+                self._requests, waiter, broker, self.checks.checks, self._writer, self._finish, in_effect=in_effect
             )
         return verifier
 
+    def _finish(self, verifier: BrokerVerifier) -> None:
+        if self._verifiers.get(verifier.node_id) is verifier:
+            self._finished[verifier.node_id] = AfterBroker(verifier.incarnation, self._purgatory.turn.seq)
+
+    def _locate(self) -> None:
+        """Sets the write's offset once a broker has passed the checks, and has then reported its metadata offset."""
+        cluster = self._cluster
+        for broker in cluster.with_position if self._own.bound.head_promised and self._lacks_head else ():
+            if self._result_at(broker) is CheckResult.SHOWN and self._finished[broker.node_id].resolved_by(broker):
+                self._own.locate(cluster.highest_position)
+                self._searched = None
+                self._stop_checks()
+                return
+
+    def _stop_checks(self) -> None:
+        self._verifiers.clear()
+        self._finished.clear()
+
 
 class UnfoundWrites:
-    """The list of the latest `UnfoundWrite` objects."""
+    """All acknowledged writes that are neither pending nor confirmed at every listed broker.
 
-    def __init__(self) -> None:
-        self._entries: deque[UnfoundWrite] = deque(maxlen=WRITES_MAX)
+    Attributes:
+        merged: one `Write` without checks, which stands for all writes that are no `UnfoundWrite`.
+    """
+
+    def __init__(self, purgatory: Purgatory) -> None:
+        self.merged: Write | None = None
+        self._cluster = purgatory.cluster
+        self._entries: deque[UnfoundWrite] = deque()
+        self._bytes = 0
+        # The brokers at which a write that was removed from the list has `Doubt.UNPROVABLE`.
+        self._unprovable: set[NodeId] = set()
 
     @property
     def writes(self) -> list[Write]:
-        """The writes in the list, the oldest first."""
-        return [entry.write for entry in self._entries]
+        """A `Write` for the offset of each remembered write."""
+        return [*([] if self.merged is None else [self.merged]), *(entry.write for entry in self._entries)]
+
+    @property
+    def denied(self) -> list[str]:
+        """The permissions for which brokers have refused checks."""
+        return sorted({permission for entry in self._entries for permission in entry.denied})
+
+    def add_without_checks(self, write: Write) -> None:
+        """Remembers the offset of a write, unless the write is confirmed at every listed broker."""
+        if write.lacking(listed_brokers(self._cluster)) or write.lacks_list:
+            self.merged = (self.merged or write).merged_with(write)
+            self.merged.names = self.merged.deleted = Names()
 
     def add(self, requests: CheckRequests, exchange: Exchange, response: bytes, write: Write) -> None:
-        """Records a write whose response is being sent. It joins the list unless it is confirmed at every broker."""
-        for entry in self._entries:
-            # Some writes have no names, such as a change of a broker's configs.
-            entry.may_be_gone |= not entry.write.names or entry.write.names.overlaps(write.names)
-        cluster = requests.purgatory.cluster
-        if write.lacking(cluster.with_position) or write.not_found or cluster.down_without_position:
-            self._entries.append(UnfoundWrite(requests, exchange, response, write))
+        """Remembers a write whose response is being sent, together with its checks, until the write is confirmed."""
+        request = exchange.request
+        # Only the response has the names of topics that were deleted by their ids.
+        names = request.names | Names(write.deleted.exact)
+        entry = UnfoundWrite(
+            requests, exchange, FinalChecks(request, response, names, is_repeat=write.is_repeat), write
+        )
+        api_keys = () if write.is_repeat else overwritten_by(request.api_key)
+        for earlier in self._entries if api_keys else ():
+            if earlier.checks.api_key in api_keys and earlier.checks.leave_out(names):
+                entry.may_recreate |= request.api_key == ApiKey.CREATE_TOPICS
+        brokers = listed_brokers(self._cluster)
+        if not self._settle(entry, brokers):
+            self._entries.append(entry)
+            self._bytes += _size_of(entry)
+        while self._entries and (self._bytes > BYTES_MAX or self._settle(self._entries[0], brokers)):
+            oldest = self._entries.popleft()
+            self._bytes -= _size_of(oldest)
+            if not self._settle(oldest, brokers):
+                self.add_without_checks(oldest.write)
 
-    def send_checks(self, waiter: DelayedOperation, brokers: Sequence[Broker]) -> float | None:
-        """Works like `Write.send_checks`, for all writes in the list."""
+    def _settle(self, entry: UnfoundWrite, brokers: Sequence[Broker]) -> bool:
+        """Returns whether nothing more can be learned about a write. If so, this keeps the write's excuses."""
+        doubts = {broker.node_id: entry.doubt_at(broker) for broker in brokers}
+        if not doubts or {*doubts.values()} - {Doubt.NONE, Doubt.UNPROVABLE} or entry.write.lacks_list:
+            return False
+        self._unprovable.update(node_id for node_id, doubt in doubts.items() if doubt)
+        return True
+
+    def head_confirmed(self, head: Head) -> None:
+        """Passes a new head of the metadata log to the writes whose offsets are unknown."""
+        if self.merged is not None:
+            self.merged.resolve(head)
+        for entry in self._entries if head.leader_epoch >= 0 else ():
+            entry.write.resolve(head)
+
+    def send_checks(self, waiter: DelayedOperation) -> float | None:
+        """Works like `Write.send_checks`, for the latest `CHECKED_MAX` writes that need checks."""
+        brokers = listed_brokers(self._cluster)
+        while self._entries and self._settle(self._entries[-1], brokers):
+            self._bytes -= _size_of(self._entries.pop())
         retry_ms = NEVER_MS
-        for entry in self._entries:
+        asking = 0
+        for entry in reversed(self._entries):
             if (entry_ms := entry.send_checks(waiter, brokers)) is None:
                 return None
             retry_ms = min(retry_ms, entry_ms)
+            if (asking := asking + entry.is_asking) == CHECKED_MAX:
+                break
         return retry_ms
 
-    def not_found_at(self, brokers: Sequence[Broker]) -> set[NodeId]:
-        """Returns the ids of those of ``brokers`` that have yet to show the object of some write."""
-        return {node_id for entry in self._entries for node_id in entry.not_found_at(brokers)}
+    def doubts_at(self, broker: Broker) -> Iterator[Doubt]:
+        """Yields the doubt about each write at this broker, starting with the latest write."""
+        yield from (entry.doubt_at(broker) for entry in reversed(self._entries))
+        if self.merged is not None:
+            yield doubt_without_checks(self.merged, broker, self._cluster)
+        if broker.node_id in self._unprovable:
+            yield Doubt.UNPROVABLE
 
-    def clear(self) -> None:
-        """Removes all writes, because the metadata log was replaced."""
-        self._entries.clear()
+    def reset(self) -> None:
+        """Forgets all offsets, because they may belong to another metadata log. The writes stay unconfirmed."""
+        if self.merged is not None:
+            self.merged.on_reset()
+        for entry in self._entries:
+            entry.reset()
+
+
+def _size_of(entry: UnfoundWrite) -> int:
+    return entry.checks.size + _ENTRY_BYTES

@@ -66,6 +66,7 @@ class Write(DelayedOperation):
         is_foreign: the write stands for new topics that no client of this sidecar can have created.
         is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
         needs_effect: a broker has to apply the write. If False, it is enough that the write is visible at the broker.
+        is_repeat: the response says that the same change had been made earlier.
         topics_existed: the write is a CreateTopics whose topics all existed already.
         session_name: the writer's session; None if there is no single writer.
         received: the sequence number of the event in which the sidecar learned of the write.
@@ -79,6 +80,9 @@ class Write(DelayedOperation):
         withholds_checks: the checks did not count at some broker when `send_checks` was last called.
         found: has an entry for each broker that a `WriteSearch` has finished with. The value is True if a check has
             confirmed the write at that broker.
+        read_back: the brokers without a metadata offset that have passed all checks of a `WriteSearch`. The value is
+            False if the checks cannot show that the broker has applied the write.
+        is_assumed: a `WriteSearch` has set the write's offset although no check has found the write.
         session: the session whose reads wait until a broker has applied the write; see `tell_session`.
     """
 
@@ -98,6 +102,7 @@ class Write(DelayedOperation):
         self.is_access = False
         self.needs_effect = needs_effect
         self._has_failed = has_failed
+        self.is_repeat = False
         self.topics_existed = False
         self.session_name: str | None = None
         self.received = self._purgatory.turn.seq
@@ -109,6 +114,8 @@ class Write(DelayedOperation):
         self.checks_count_at: Callable[[Write, list[Broker]], list[Broker]] = lambda write, brokers: []
         self.withholds_checks = False
         self.found: dict[NodeId, bool] = {}
+        self.read_back: dict[NodeId, bool] = {}
+        self.is_assumed = False
         self.session: Session | None = None
         self._writer: ClientConnection | None = None
         self._verifiers: dict[NodeId, BrokerVerifier] = {}
@@ -138,7 +145,8 @@ class Write(DelayedOperation):
         write.is_access = request.session_effect is SessionEffect.HEAD_EFFECTIVE
         write.session_name = exchange.connection.session_name
         write._writer = exchange.connection
-        write.topics_existed = request.api_key == ApiKey.CREATE_TOPICS and outcome is WriteOutcome.ALREADY_SO
+        write.is_repeat = outcome is WriteOutcome.ALREADY_SO
+        write.topics_existed = request.api_key == ApiKey.CREATE_TOPICS and write.is_repeat
         if deletes:
             write.deleted = deleted_topics(response, request.api_version)
         if rule_of(request) is not None:
@@ -277,6 +285,7 @@ class Write(DelayedOperation):
         )
         self.head = None
         self.found.clear()
+        self.is_assumed = False
         self._passed.clear()
         self.stop_checks()
 

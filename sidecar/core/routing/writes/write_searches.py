@@ -169,6 +169,9 @@ class WriteSearch(DelayedOperation):
             return blind_until_ms
         # A write that changed nothing has no checks. It need not wait, but nothing has confirmed it either.
         self._write.found[node_id] = is_proven and bool(self._checks.checks)
+        is_shown = check.result is CheckResult.SHOWN and bool(self._checks.checks)
+        if is_shown and not has_position and (is_proven or not broker.positions):
+            self._write.read_back[node_id] = is_proven
         if check.was_late:
             self.late_ms = turn.now_ms - self.since_ms
         if turn.now_ms <= self.since_ms + timeout_ms / 2:
@@ -195,6 +198,7 @@ class WriteSearch(DelayedOperation):
             elif promise.resolved_by(broker):
                 offset = self._cluster.highest_position
                 self._write.locate(offset)
+                self._write.is_assumed = not self._write.found[node_id]
                 if (session := self._exchange.connection.session) is not None:
                     # Make the session require the write's offset. The session's reads then avoid a broker that lacks
                     # the write, even after the barrier has stopped waiting for that broker.

@@ -719,7 +719,7 @@ class BrokerProbe:
         self.address.forget()
         if (throttle := self._owner.log_throttle) is not None:
             throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause), self._subject)
-        self._owner.handle(ProbeClosed(self.node_id, error.cause))
+        self._owner.handle(ProbeClosed(self.node_id, error.cause, error.is_refused))
         # Report the outage here too. After an outage that was too short for the sidecar's port to refuse connections,
         # `record_accepting_address` is not called.
         if error.cause == "connect" and not self._cluster.live:

@@ -37,10 +37,11 @@ def zero_means_applied(world):
 
 
 def four_has_a_reason(world):
-    """A 4 needs a long fault, or a config change on a cluster with neither NoOp records nor the log head."""
+    """A 4 needs a long fault, a missing permission, or a config change with neither NoOp records nor the log head."""
     plan = world.plan
     may_be_late = plan.fault_s > HEALED_S and plan.fault not in ("none", "the command stops the cluster")
     is_blind = plan.hidden == "head" and not plan.has_noops and "config" in plan.job
+    is_blind |= plan.hidden != "nothing" and not plan.may_describe
     is_unseen = plan.bypasses and plan.hidden != "nothing"
     has_writes = plan.bypasses or world.written
     has_reason = has_writes and not is_unseen and (may_be_late or is_blind or plan.fault == "the network fails")

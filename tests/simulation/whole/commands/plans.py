@@ -38,6 +38,7 @@ class Plan:
     """
     Attributes:
         hidden: `nothing`, the log `head` as without Describe on the cluster, or all `offsets` as with ZooKeeper.
+        may_describe: the sidecar's user may describe the new topic.
         bypasses: the command connects directly to the brokers.
         fault: one of `FAULTS`, or `all lag`, with which every record reaches every broker ``fault_s`` late.
         fault_s: how long the fault lasts.
@@ -47,6 +48,7 @@ class Plan:
     has_noops: bool = True
     barrier: str = "auto"
     job: str = "a topic"
+    may_describe: bool = True
     bypasses: bool = False
     fault: str = "none"
     fault_s: float = 12

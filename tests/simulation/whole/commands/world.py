@@ -76,6 +76,8 @@ class CommandWorld(Run):
             api_key, version, body = Register("acl", "kafka-cluster").write(1, 0)
             body["creations"][0] |= {"resource_type": 4, "operation": 8}
             await self._ask(DIRECT, (api_key, version, body))
+        if not plan.may_describe:
+            await self._ask(DIRECT, Register("acl", "orders").write(1, 0))
         await asyncio.sleep(1)
         if plan.fault == "one refuses the login":
             self._start(self._get_stuck(FAULTY))

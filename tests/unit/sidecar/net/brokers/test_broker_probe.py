@@ -248,7 +248,7 @@ async def test_a_broker_that_is_down_is_tried_at_growing_random_intervals_until_
         await wait(2)
         assert network.times == [0, 0.0375, 0.1125, 0.2625, 0.5625, 1.1625, 1.9125]
         assert (owner.taken(), dict(owner.counters.probe_failures)) == (
-            [ProbeClosed(1, "connect")] * 7,
+            [ProbeClosed(1, "connect", is_refused=True)] * 7,
             {(1, "connect"): 7},
         )
         why = f"cannot connect: Connection refused; {map_address('127.0.0.1:9001')}"
@@ -316,7 +316,7 @@ async def test_the_end_of_a_broker_that_refuses_the_login_is_noticed_within_a_se
         await settle()
         await broker.stop()
         await wait(1)
-        assert owner.events == [LoginRefused(1, WRONG_PASSWORD), *[ProbeClosed(1, "connect")] * 2]
+        assert owner.events == [LoginRefused(1, WRONG_PASSWORD), *[ProbeClosed(1, "connect", is_refused=True)] * 2]
 
 
 @in_simulated_time

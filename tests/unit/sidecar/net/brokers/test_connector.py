@@ -1,6 +1,7 @@
 """Connecting to host names."""
 
 import asyncio
+import errno
 import socket
 import ssl
 import time
@@ -109,6 +110,14 @@ async def test_the_next_address_is_tried_after_a_quarter_second_and_each_for_ten
         [0, 0.25],
         10.25,
     )
+
+
+@in_simulated_time
+async def test_a_refusal_says_more_than_an_address_that_cannot_be_used(network):
+    network.names["kafka"] = ["10.0.0.1", "10.0.0.2"]
+    network.faults = {("10.0.0.1", 9092): OSError(errno.EADDRNOTAVAIL, "")}
+    _, text = await failure(Connector(ClusterSecurity()).connect(HostPort("kafka", 9092)))
+    assert text.startswith("cannot connect: Connection refused")
 
 
 @in_simulated_time

@@ -6,6 +6,7 @@ from tests.unit.sidecar.core.conversation import quorum
 from tests.unit.sidecar.core.routing.starts import METADATA
 from tests.unit.sidecar.core.routing.writes.reader import MISSING, Reader, topic
 from tests.unit.sidecar.core.routing.writes.steps import (
+    CONFIGS,
     PROVEN,
     patient,
     recorded,
@@ -16,9 +17,13 @@ from tests.unit.sidecar.core.routing.writes.steps import (
     written,
 )
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.cluster.events import LoginRefused, ProbeClosed
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ProgramEnded
 from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes import unfound_writes
+from tidegate.sidecar.core.routing.writes.doubts import EXCUSES, Doubt
 
 WAITING = "waiting up to 30 s until the last metadata changes are applied on "
 ENDING = "ending although the last metadata changes are not known to be applied on "
@@ -53,7 +58,11 @@ class Program:
 
     @property
     def failed_at(self):
-        return self.talk.core.gate.final_wait.failed_at
+        return list(self.failures)
+
+    @property
+    def failures(self):
+        return self.talk.core.gate.final_wait.failures
 
     @property
     def warnings(self):
@@ -134,7 +143,7 @@ def test_a_broker_that_is_down_is_not_waited_for():
     program = Program().ends()
     program.shows(1, 100, 101)
     program.talk.down(2)
-    assert (program.is_awaited, program.warnings) == (False, [])
+    assert (program.is_awaited, program.warnings) == (False, [ENDING + "broker 2"])
 
 
 def test_a_broker_that_has_left_is_forgotten():
@@ -155,7 +164,7 @@ def test_new_log_ends_expired_writes():
 def test_without_a_head_nothing_is_waited_for():
     program = Program()
     program.talk.all_refuse_head()
-    assert not program.ends().is_awaited
+    assert (program.ends().is_awaited, program.warnings[-1]) == (False, ENDING + "brokers 1, 2")
 
 
 def test_after_it_has_ended_late_writes_are_logged_again():
@@ -185,7 +194,7 @@ def test_it_waits_briefly_until_the_group_coordinators_know_of_a_new_topic(is_st
         talk.wait(3000)
     else:
         talk.shows(2, 13)
-    assert (final_wait.is_waiting, final_wait.failed_at) == (False, [])
+    assert (final_wait.is_waiting, final_wait.failures) == (False, {})
 
 
 @pytest.mark.parametrize("after_ms", [0, 3000], ids=["pending", "expired"])
@@ -245,14 +254,43 @@ def test_a_broker_that_is_fenced_meanwhile_no_longer_counts(is_down):
     assert ENDING + "broker 2" not in program.warnings
 
 
-def test_a_broker_that_went_down_after_it_had_the_writes_does_not_count():
+def test_a_broker_that_went_down_while_it_applied_the_writes_is_awaited():
+    program = late_program()
+    program.shows(2, 100)
+    program.talk.down(2)
+    assert (program.after(29_999), program.after(30_000), program.failed_at) == (True, False, [2])
+
+
+def test_a_broker_that_refuses_the_login_after_the_write_is_awaited():
+    program = Program()
+    program.talk(LoginRefused(2, "no such user"))
+    program.shows(1, 100, 101)
+    program.talk.wait(3000)
+    assert (program.ends(is_strict=True).after(29_999), program.after(30_000), program.failed_at) == (True, False, [2])
+
+
+@pytest.mark.parametrize("refusing", [{1, 2}, {1}, set()], ids=str)
+def test_the_cluster_counts_as_stopped_only_if_every_broker_refuses_connections(refusing):
+    program = Program().ends(is_strict=True)
+    for node_id in (1, 2):
+        program.talk(ProbeClosed(node_id, "connect", is_refused=node_id in refusing))
+    is_stopped = refusing == {1, 2}
+    assert program.is_awaited != is_stopped
+    assert program.warnings == [f"{ENDING}brokers 1, 2, {EXCUSES[Doubt.STOPPED]}"] * is_stopped
+
+
+def test_a_refusal_before_the_programs_end_does_not_count():
+    program = Program()
+    for node_id in (1, 2):
+        program.talk(ProbeClosed(node_id, "connect", is_refused=True))
+    assert program.ends(is_strict=True).is_awaited
+
+
+def test_a_new_log_does_not_confirm_the_writes():
     program = Program()
     program.talk.wait(3000)
-    program.shows(1, 100, 101)
-    program.shows(2, 100)
-    program.talk.down(1)
-    program.talk.down(2)
-    assert (program.ends(is_strict=True).is_awaited, program.failed_at) == (False, [])
+    program.talk.head(quorum(10, epoch=6))
+    assert program.ends(is_strict=True).is_awaited
 
 
 def test_a_broker_that_was_never_reached_gets_a_warning_and_no_wait():
@@ -264,28 +302,27 @@ def test_a_broker_that_was_never_reached_gets_a_warning_and_no_wait():
     assert program.warnings == [ENDING + "broker 2, which this sidecar has never reached"]
 
 
-@pytest.mark.parametrize(("has_head", "limit_ms"), [(True, 10_000), (False, 3000)])
-def test_strict_wait_does_not_fail_on_a_still_log_that_all_have_reached(has_head, limit_ms):
+@pytest.mark.parametrize("has_head", [True, False])
+def test_offsets_that_stand_still_are_no_excuse_unless_a_new_log_head_agrees(has_head):
     program = Program()
     if not has_head:
         program.talk.all_refuse_head()
     program.ends(is_strict=True).shows(1, 100)
     program.shows(2, 100)
-    assert program.after(limit_ms - 1)
-    program.talk.wait(1100)
-    assert (program.is_awaited, program.failed_at, program.warnings[-1]) == (False, [], ENDING + "brokers 1, 2")
+    assert (program.after(29_999), program.after(30_000), program.failed_at) == (True, False, [1, 2])
 
 
 # A strict wait without the log head, or without offsets
 
 HAS_TOPIC = {"topics": [topic()]}
 LACKS_TOPIC = {"topics": [MISSING]}
+CONFIG = {"resources": [{"resource_type": 2, "resource_name": "orders"}]}
 
 
 class Searching(Program):
     """It has created a topic that only the brokers in `having` show. The search for the topic has timed out."""
 
-    def __init__(self, having, *, offset):
+    def __init__(self, having, *, offset, write=writes):
         self.talk = patient(Barrier.VISIBLE)
         self.answers = {node_id: HAS_TOPIC if node_id in having else LACKS_TOPIC for node_id in (1, 2)}
         self.offsets = dict.fromkeys((1, 2), offset)
@@ -295,7 +332,7 @@ class Searching(Program):
             self.shows(2, None)
         else:
             self.talk.all_refuse_head()
-        writes(self.talk, self.talk.client(1))
+        write(self.talk, self.talk.client(1))
         self.runs(3500)
 
     def runs(self, ms):
@@ -333,21 +370,94 @@ def test_repeated_checks_fail_after_thirty_seconds(having, offset):
 
 
 def test_checks_are_not_repeated_after_a_failed_program():
-    assert not Searching({1}, offset=None).ends().is_awaited
+    program = Searching({1}, offset=None).ends()
+    assert (program.is_awaited, program.warnings[-1]) == (False, ENDING + "broker 2")
 
 
-@pytest.mark.parametrize("having", [{1}, set()], ids=["by a stranger", "by the program"])
-def test_an_object_that_was_removed_again_does_not_fail_the_wait(having):
-    program = Searching(having, offset=None)
+def test_a_topic_that_the_program_has_deleted_again_is_not_awaited():
+    program = Searching(set(), offset=None)
+    body = {"topics": [{"name": "orders"}]}
+    program.talk.write(program.talk.client(1), ApiKey.DELETE_TOPICS, body, {"responses": [{"name": "orders"}]})
+    program.runs(500)
+    assert (program.ends(is_strict=True).runs(250), program.failed_at) == (False, [])
+
+
+def test_another_write_that_names_the_topic_does_not_confirm_it():
+    program = Searching(set(), offset=None)
+    program.talk.write(program.talk.client(1), CONFIGS, CONFIG, {"responses": []})
+    assert (program.ends(is_strict=True).runs(30_000), program.failed_at) == (False, [1, 2])
+
+
+def test_later_writes_do_not_push_an_unconfirmed_write_out():
+    program = Searching({1}, offset=None)
+    for _ in range(20):
+        program.talk.write(program.talk.client(1), CONFIGS, CONFIG, {"responses": []})
+    assert (program.ends(is_strict=True).runs(30_000), program.failed_at) == (False, [2])
+
+
+def test_a_topic_that_no_broker_shows_any_more_is_not_confirmed():
+    program = Searching({1}, offset=None)
     program.answers[1] = LACKS_TOPIC
-    if not having:
-        body = {"topics": [{"name": "orders"}]}
-        program.talk.write(program.talk.client(1), ApiKey.DELETE_TOPICS, body, {"responses": [{"name": "orders"}]})
-        program.runs(500)
-    assert (program.ends(is_strict=True).runs(3000), program.failed_at) == (False, [])
+    assert (program.ends(is_strict=True).runs(30_000), program.failed_at) == (False, [2])
 
 
-def test_a_write_that_a_broker_cannot_show_does_not_fail_the_wait():
+@pytest.mark.parametrize(
+    ("timeout_ms", "having", "failed_at"), [(30_000, set(), []), (30_000, {1}, [2]), (0, set(), [1, 2])], ids=str
+)
+def test_a_timeout_counts_if_a_broker_shows_the_write_or_the_client_did_not_wait(timeout_ms, having, failed_at):
+    def times_out(talk, client):
+        response = {"topics": [{"name": "orders", "error_code": ErrorCode.REQUEST_TIMED_OUT}]}
+        talk.write(client, ApiKey.CREATE_TOPICS, {"topics": [{"name": "orders"}]}, response)
+        (exchange,) = talk.core.gate.barrier.writes
+        exchange.request.timeout_ms = timeout_ms
+
+    program = Searching(having, offset=None, write=times_out).ends(is_strict=True)
+    assert (program.runs(3250), program.runs(27_000), program.failed_at) == (bool(failed_at), False, failed_at)
+
+
+def test_a_write_that_a_broker_cannot_show_gets_a_warning():
     program = Searching({1}, offset=None)
     program.answers[2] = NoAnswer.UNSUPPORTED
     assert (program.ends(is_strict=True).runs(500), program.failed_at) == (False, [])
+    assert program.warnings[-1] == f"{ENDING}broker 2, {EXCUSES[Doubt.UNPROVABLE]}"
+
+
+def test_checks_are_repeated_after_a_refused_login():
+    program = Searching({1}, offset=None)
+    program.answers[2] = NoAnswer.LOGIN_REFUSED
+    assert program.ends(is_strict=True).runs(5000)
+    program.answers[2] = HAS_TOPIC
+    assert (program.runs(500), program.failed_at) == (False, [])
+
+
+@pytest.mark.parametrize(("offset", "doubt"), [(None, Doubt.DENIED), (10, Doubt.NEEDS_HEAD)], ids=str)
+def test_a_missing_permission_fails_at_once(offset, doubt):
+    program = Searching(set(), offset=offset)
+    denied = {"topics": [{"name": "orders", "error_code": ErrorCode.TOPIC_AUTHORIZATION_FAILED}]}
+    program.answers = dict.fromkeys((1, 2), denied)
+    assert (program.ends(is_strict=True).runs(250), program.failures) == (False, {1: doubt, 2: doubt})
+    assert program.talk.core.gate.barrier.lifecycle.unfound.denied == ["Describe on the changed topics"]
+
+
+WITHOUT_CHECKS = pytest.mark.parametrize(
+    ("offset", "doubt"), [(None, Doubt.UNCHECKED), (10, Doubt.NEEDS_HEAD)], ids=str
+)
+
+
+@WITHOUT_CHECKS
+@pytest.mark.parametrize("kept_bytes", [0, 16])
+def test_a_write_without_its_request_needs_the_log_head(offset, doubt, kept_bytes):
+    def loses_request(talk, client):
+        writes(talk, client)
+        (exchange,) = talk.core.gate.barrier.writes
+        exchange.request.payload = exchange.request.payload[:kept_bytes]
+
+    program = Searching(set(), offset=offset, write=loses_request)
+    assert (program.ends(is_strict=True).runs(250), program.failures) == (False, {1: doubt, 2: doubt})
+
+
+@WITHOUT_CHECKS
+def test_a_write_that_does_not_fit_into_the_memory_needs_the_log_head(monkeypatch, offset, doubt):
+    monkeypatch.setattr(unfound_writes, "BYTES_MAX", 0)
+    program = Searching(set(), offset=offset)
+    assert (program.ends(is_strict=True).runs(250), program.failures) == (False, {1: doubt, 2: doubt})
