@@ -13,6 +13,10 @@ class Wait(NamedTuple):
     since_s: float
     until_s: float
 
+    @property
+    def length_s(self):
+        return self.until_s - self.since_s
+
 
 def awaited(twin):
     """Returns the attempts that have a response, unless their connection ends first."""

@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import math
 from types import SimpleNamespace
+from typing import NamedTuple
 from unittest.mock import patch
 
 from tests.simulation.whole.clients import DIRECT, THROUGH, Client
@@ -13,9 +14,10 @@ from tests.simulation.whole.logins import SCRAM, create_scram_user, keys_without
 from tests.simulation.whole.network import LateClock
 from tests.simulation.whole.oracles import no_internal_error
 from tests.simulation.whole.producers.brokers import LISTING_BYTES, RecordingCluster
-from tests.simulation.whole.producers.oracle import like_its_twin
+from tests.simulation.whole.producers.oracle import like_its_twins
 from tests.simulation.whole.producers.plans import OLD_TOPICS, TOPIC, Refresh, draw_plan
 from tests.simulation.whole.producers.producer import Producer, message_of, partitions_in
+from tests.simulation.whole.producers.relay import relaying
 from tests.simulation.whole.run import Run, running_sidecar
 from tests.simulation.whole.tcp import TcpNetwork
 from tests.support.simulated_time import elapsed_s, sleep_until
@@ -27,13 +29,22 @@ from tidegate.sidecar.net import response_budget
 PRODUCERS_FROM = 3_000_000_000
 LATE = 3
 PROMPT = 1
-PAIRS = 4
+PLANS = 4
+RELAYED = "relayed"
 BUDGET_BYTES = 2 * LISTING_BYTES + 65_536
 """The response budget has room for two listings."""
 CHANGE_PAUSE_S = 0.5
 READ_PAUSE_S = 0.25
 QUIET_S = 1.0
 """A seed ends once no broker has appended a record for so long."""
+
+
+class Twins(NamedTuple):
+    """The producers that follow one plan: through the sidecar, directly, and through a plain relay."""
+
+    through: Producer
+    direct: Producer
+    relayed: Producer
 
 
 def draw_weather(dice, plans):
@@ -63,19 +74,19 @@ class ProducerWorld(Run):
     """A seed, and after `run` what has happened in it. A test may give the plans, and parts of the weather.
 
     Attributes:
-        pairs: the twins through the sidecar and directly.
+        twins: the `Twins` of each plan.
         seen: when clients of the sidecar were shown how many partitions.
-        stops: from when to when the sidecar has stood still.
+        stops: from when to when the sidecar and the relay have stood still.
     """
 
     def __init__(self, seed, plans=None, **weather):
-        super().__init__(seed, (like_its_twin, no_internal_error))
-        names = [f"producer-{number}" for number in range(PAIRS)]
+        super().__init__(seed, (like_its_twins, no_internal_error))
+        names = [f"producer-{number}" for number in range(PLANS)]
         self.plans = plans or [draw_plan(self._dice(name), name, (LATE, LATE, LATE, PROMPT)) for name in names]
         self.weather = draw_weather(self._dice("weather"), self.plans)
         vars(self.weather).update(weather)
         self.addresses = {DIRECT: BROKERS}
-        self.pairs = []
+        self.twins = []
         self.seen = []
         self.stops = []
         clock = LateClock(self._dice("clock"), self.weather.lateness_s)
@@ -83,7 +94,7 @@ class ProducerWorld(Run):
 
     def counts(self):
         """Returns how much the seed has tried, for the summary of many seeds."""
-        producers = [through for through, _ in self.pairs]
+        producers = [each.through for each in self.twins]
         return {
             "requests": sum(len(each.attempts) for each in producers),
             "timeouts": sum(len(each.disconnects_s) for each in producers),
@@ -107,10 +118,12 @@ class ProducerWorld(Run):
             keys_without_threads(),
             self._loop.answering_system_calls(),
             patch.object(response_budget, "BYTES_MAX", BUDGET_BYTES),
+            relaying(self._loop, BROKERS) as self.addresses[RELAYED],
         ):
             async with self.cluster, self._sidecar(), contextlib.AsyncExitStack() as self._neighbours:
-                self.pairs = [[Producer(self, route, plan) for route in (THROUGH, DIRECT)] for plan in self.plans]
-                await asyncio.gather(*(twin.start() for pair in self.pairs for twin in pair))
+                routes = THROUGH, DIRECT, RELAYED
+                self.twins = [Twins(*(Producer(self, route, plan) for route in routes)) for plan in self.plans]
+                await asyncio.gather(*(twin.start() for twins in self.twins for twin in twins))
                 await self._begin_weather()
                 await self._follow_plans()
 
@@ -157,8 +170,8 @@ class ProducerWorld(Run):
             self._beside(
                 self._list_and_stop_reading(f"lister-{number}", dice.choice(list(BROKERS)), dice.uniform(0, 3))
             )
-        twins = (twin.follow_plan(began_s) for pair in self.pairs for twin in pair)
-        await asyncio.gather(self._stop_sidecar(began_s), *twins)
+        producing = (twin.follow_plan(began_s) for twins in self.twins for twin in twins)
+        await asyncio.gather(self._stop_sidecar(began_s), *producing)
         while (quiet_from_s := max(log[-1][0] for log in self.cluster.logs.values()) + QUIET_S) > elapsed_s():
             await sleep_until(quiet_from_s + QUIET_S)
 
@@ -166,7 +179,7 @@ class ProducerWorld(Run):
         for at_s, duration_s in self.weather.stops:
             await sleep_until(began_s + at_s)
             since_s = elapsed_s()
-            self.note(f"the sidecar is stopped for {duration_s} s")
+            self.note(f"the sidecar and the relay are stopped for {duration_s} s")
             await self._loop.stop_sidecar(duration_s)
             self.stops.append((since_s, elapsed_s()))
 

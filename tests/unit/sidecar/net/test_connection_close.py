@@ -155,8 +155,9 @@ async def test_a_half_closed_client_is_closed_in_the_end(cluster: FakeCluster, m
 
 @pytest.mark.row("6.5")
 @pytest.mark.logs("has read nothing for")
+@pytest.mark.parametrize("client_leaves", [False, True])
 async def test_a_broker_that_reads_nothing_is_disconnected(
-    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, client_leaves: bool
 ) -> None:
     monkeypatch.setattr(closing, "STALLED_S", 0.05)
     cluster.brokers[1].handlers[ApiKey.PRODUCE] = never
@@ -171,11 +172,14 @@ async def test_a_broker_that_reads_nothing_is_disconnected(
             sending = asyncio.create_task(client.send_bytes(request(ApiKey.PRODUCE, 9, records) * 30))
             upstream = sidecar.app.driver.clients[0].upstream  # type: ignore[attr-defined]  # its insides
             await until(lambda: upstream.is_congested)
-            # The sidecar does not read, so it cannot see this.
             sending.cancel()
+            if client_leaves:
+                client._writer.transport.abort()
+            await until(lambda: own[1] < before and not sidecar.app.driver.clients)
             client._writer.transport.abort()
-            await until(lambda: own[1] < before)
-        assert closed(sidecar, "client", "broker_stalled") == 1
+        # The sidecar is not reading, so it may or may not notice the client's close first.
+        noticed = closed(sidecar, "client", "client_closed") if client_leaves else 0
+        assert closed(sidecar, "client", "broker_stalled") + noticed == 1
 
 
 @pytest.mark.row("3.6")

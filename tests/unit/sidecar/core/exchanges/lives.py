@@ -185,7 +185,7 @@ def _check(before, event, it):
     if before.state in RELAYING and it.state not in RELAYING and (it.has_input or it.has_records_at_broker):
         is_handed_over = it.sent_acks_zero or ((it.has_left or it.is_departed) and not it.has_abandoned_requests)
         _require(not is_handed_over or it.gave_up or not it.can_forward, "input", "it could be delivered", it)
-    if it.state is State.FORWARDING and event is Event.PROGRESS and before.state is State.FORWARDING:
+    if it.state in (State.CLIENT_DONE, State.FORWARDING) and event is Event.PROGRESS and before.state is it.state:
         _require(not it.has_abandoned_requests, "duplicates", "the client repeats the waiting request elsewhere", it)
     if it.origin is Event.DRAIN and before.state in RESPONDING and it.state not in RESPONDING:
         _require(not it.in_flight or event is Event.TIMEOUT, "responses", "a drain does not wait for one", it)

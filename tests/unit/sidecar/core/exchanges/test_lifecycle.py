@@ -66,6 +66,10 @@ MUTATIONS = {
         "duplicates",
         [Rule((State.FORWARDING,), (Event.PROGRESS,), None, when=lambda it: it.has_waiting_input), *RULES],
     ),
+    "abandoned requests outlast the EOF": (
+        "duplicates",
+        [Rule((State.CLIENT_DONE,), (Event.PROGRESS,), None, when=lambda it: it.has_waiting_input), *RULES],
+    ),
     "the last response is not waited for": ("responses", changed(State.FLUSHING, Event.PROGRESS, None, when=None)),
     "a drain does not wait": ("responses", changed(State.DRAINING, Event.PROGRESS, None, when=None)),
     "a reset becomes a close": ("ending", resets_if(lambda it: not is_brokers(it) and ends_by_reset(it))),
@@ -133,6 +137,7 @@ def ending(state, *events, facts=""):
     [
         ("OPEN", "CLIENT_EOF", "needs_no_response", "CLOSING"),
         ("OPEN", "CLIENT_EOF", "", "CLIENT_DONE"),
+        ("OPEN", "CLIENT_EOF", "has_abandoned_requests", "CLOSING"),
         ("OPEN", "CLIENT_EOF", "needs_no_response has_waiting_input", "CLIENT_DONE"),
         ("OPEN", "CLIENT_RESET", "has_waiting_input sent_records", "FORWARDING"),
         ("OPEN", "CLIENT_RESET", "has_records_at_broker sent_records", "FORWARDING"),

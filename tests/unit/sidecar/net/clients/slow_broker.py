@@ -6,7 +6,7 @@ from tidegate.codec.api_keys import ApiKey
 
 RESPONSE_S = 0.1
 UNNOTICED = 4
-"""So many requests may still be taken: each side of the sidecar learns of a close from a failed write."""
+"""So many requests may still be taken: the broker, and a sidecar that is not reading, learn of a close late."""
 
 
 def answer_in_turn(sidecar, producer, response_s=RESPONSE_S):
