@@ -17,7 +17,7 @@ pytestmark = pytest.mark.kafka
 
 RECORDS = 300
 DUPLICATES_MAX = 12
-"""Each side of the sidecar learns of the close from a failed write, which takes two requests of one or two records."""
+"""The broker learns of the close from a failed write, and so may a paused sidecar. Each takes two small requests."""
 SLOW_FOLLOWERS = {"replica.fetch.min.bytes": 1_000_000, "replica.fetch.wait.max.ms": 25}
 
 
