@@ -7,6 +7,7 @@ import pytest
 
 from tests.simulation.whole import excuses
 from tests.simulation.whole.producers import excuses as producer_excuses
+from tests.simulation.whole.producers.limits import LIMITS
 
 ROOT = Path(__file__).parents[3]
 PRODUCER_PAGES = (
@@ -32,3 +33,9 @@ def test_excuse_quotes_the_guarantee(excuse):
 @pytest.mark.parametrize("excuse", producer_excuses.EXCUSES)
 def test_producer_excuse_quotes_the_manual(excuse):
     assert excuse.__doc__.splitlines()[0] in text_of(*PRODUCER_PAGES)
+
+
+@pytest.mark.parametrize("number", LIMITS)
+def test_limit_of_a_producer_seed_quotes_the_manual(number):
+    sentence, _ = LIMITS[number]
+    assert sentence in text_of(*PRODUCER_PAGES)

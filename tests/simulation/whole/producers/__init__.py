@@ -8,5 +8,6 @@ producer.py follows a plan, and records what it meets
 relay.py    passes bytes on, and stands still whenever the sidecar does
 brokers.py  takes time for records and reads, and keeps the partitions' logs
 oracle.py   compares the twins; excuses.py says by how much they may differ
+limits.py   pins the figures of the seeds that differ by more
 bugs.py     patches that the oracle has to notice
 """
