@@ -34,14 +34,15 @@ class _End(asyncio.Protocol):
         self.other.transport.close()
 
 
-@contextlib.contextmanager
-def relaying(loop, brokers):
+@contextlib.asynccontextmanager
+async def relaying(loop, brokers):
     """Yields the relay's address for each broker. The relay stands still whenever the sidecar does."""
     tasks = []
 
     async def connect(accepted, broker):
         _, client_end = await loop.connect_accepted_socket(_End, accepted)
-        await loop.create_connection(lambda: _End(client_end), *broker)
+        transport, _ = await loop.create_connection(lambda: _End(client_end), *broker)
+        return transport
 
     def accept(listening, broker):
         tasks.append(loop.create_task(connect(listening.accept()[0], broker)))
@@ -55,4 +56,5 @@ def relaying(loop, brokers):
             loop.sidecar_context.run(loop.add_reader, listening, accept, listening, brokers[node_id])
         yield addresses
     for task in tasks:
-        task.result()
+        # A closing socket with unsent requests reads nothing, so a broker could wait forever to write a listing.
+        (await task).abort()

@@ -118,9 +118,13 @@ class ProducerWorld(Run):
             keys_without_threads(),
             self._loop.answering_system_calls(),
             patch.object(response_budget, "BYTES_MAX", BUDGET_BYTES),
-            relaying(self._loop, BROKERS) as self.addresses[RELAYED],
         ):
-            async with self.cluster, self._sidecar(), contextlib.AsyncExitStack() as self._neighbours:
+            async with (
+                self.cluster,
+                relaying(self._loop, BROKERS) as self.addresses[RELAYED],
+                self._sidecar(),
+                contextlib.AsyncExitStack() as self._neighbours,
+            ):
                 routes = THROUGH, DIRECT, RELAYED
                 self.twins = [Twins(*(Producer(self, route, plan) for route in routes)) for plan in self.plans]
                 await asyncio.gather(*(twin.start() for twins in self.twins for twin in twins))
