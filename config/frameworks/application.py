@@ -31,7 +31,7 @@ from tidegate.config.frameworks.clients import (
 )
 from tidegate.config.frameworks.command_line import assignments
 from tidegate.config.frameworks.interpretations import agreed_reading
-from tidegate.config.frameworks.other_frameworks import OtherFramework, find_other_framework
+from tidegate.config.frameworks.other_frameworks import MICRONAUT, OtherFramework, find_other_framework
 from tidegate.config.frameworks.own_prefixes import is_secure, own_protocol
 from tidegate.config.frameworks.sources import (
     FILES_MAX,
@@ -175,7 +175,10 @@ def _framework(
     """
     all_texts = [*texts, *_bootstrap_texts(file)]
     if _has_key(texts, _OF_SPRING):
-        return "spring", None
+        # A Micronaut project can have keys for Spring's libraries.
+        other = find_other_framework(all_texts, environment, command, needs_key=True)
+        is_selected = other is not None and other.name == MICRONAUT and (other.selections or other.file_lists)
+        return "spring", other if is_selected else None
     if _has_key(texts, _OF_QUARKUS):
         return "quarkus", None
     if _has_key(texts, _OF_MICROPROFILE, _OF_PROFILE):
@@ -324,7 +327,8 @@ def _refuse_config_server(application: Application, server: Property, clients: I
     if application.needs_servers or (servers and application.prefers_servers):
         reason = (
             "imports settings from a config server, which the sidecar cannot read, and which may name other brokers. "
-            f"Set SPRING_KAFKA_BOOTSTRAP_SERVERS for the sidecar, or {NAME_BROKERS}"
+            f"Either {NAME_BROKERS}, or override each of the file's keys for brokers with its environment variable, "
+            "such as SPRING_KAFKA_BOOTSTRAP_SERVERS"
         )
         raise ConfigError([at(server, reason)])
 

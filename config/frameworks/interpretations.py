@@ -21,7 +21,7 @@ from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.frameworks.clients import PLAIN_FILE, SERVERS, Reading, login_of, values_of
 from tidegate.config.frameworks.other_frameworks import HELIDON, MICRONAUT, OtherFramework
 from tidegate.config.frameworks.quarkus_config import Config
-from tidegate.config.frameworks.sources import NAME_BROKERS, SUFFIXES, Application, has_usual_name, split
+from tidegate.config.frameworks.sources import NAME_BROKERS, SUFFIXES, Application, has_usual_name, listed, split
 
 Reader: TypeAlias = Callable[[Application], Reading]
 _Outcome: TypeAlias = Reading | ConfigError
@@ -40,6 +40,7 @@ def agreed_reading(application: Application, read: Reader) -> Reading:
             interpretation.
     """
     ours, *others = _interpretations(application)
+    _refuse_list_of_sources(ours)
     found, *outcomes = (_outcome(read, each) for each in (ours, *others))
     for other, outcome in zip(others, outcomes, strict=True):
         if changed := _change(application, found, outcome):
@@ -51,11 +52,24 @@ def agreed_reading(application: Application, read: Reader) -> Reading:
     return Reading(found.settings, [*warnings, *_warnings_of_inactive(ours, read, found)])
 
 
+def _refuse_list_of_sources(application: Application) -> None:
+    """Raise `ConfigError` if the active profile has a file in which Helidon lists its configuration sources, and the
+    sidecar depends on the application's files for its brokers.
+    """
+    for profile in application.selected or application.default_profiles:
+        for file in listed(application.file.parent):
+            if file.stem == f"config-profile-{profile}" and (application.needs_servers or application.prefers_servers):
+                reason = f"selects Helidon's configuration sources, which the sidecar does not follow; {NAME_BROKERS}"
+                raise ConfigError([Fault(name=str(file), reason=reason)])
+
+
 def _interpretations(application: Application) -> list[Application]:
     with_prod = replace(application, other_framework=None, default_profiles=("prod",))
     if application.dialect == "spring":
-        as_quarkus = replace(application, dialect="quarkus")
-        return [application, *(_interpretations(as_quarkus) if application.shows_quarkus else ())]
+        as_spring = replace(application, other_framework=None)
+        others = [replace(as_spring, dialect="quarkus")] if application.shows_quarkus else []
+        others += [replace(application, dialect="unknown")] if application.other_framework else []
+        return [as_spring, *(each for other in others for each in _interpretations(other))]
     if framework := application.other_framework:
         own = [
             replace(application, selected=names, other_framework=framework._replace(file_lists=(files,)))
@@ -77,7 +91,7 @@ def _of_microprofile(application: Application) -> tuple[str, ...]:
         config = Config(application)
     except ConfigError:
         return ()
-    setting = config.get("mp.config.profile") or config.get("helidon.config.profile")
+    setting = config.get("mp.config.profile") or config.get("helidon.config.profile") or config.get("config.profile")
     if setting is None or not re.fullmatch(r"[\w-]+", name := setting.value.strip()):
         return ()
     # A file that the application may not read is no evidence for `prod`.
@@ -142,8 +156,9 @@ def _refusal(ours: Application, other: Application, changed: str, sources: list[
     """Return the error for two interpretations that differ in `changed`. It names each way to remove the doubt."""
     main, remedy = ours.file, NAME_BROKERS if changed == _BROKERS else PLAIN_FILE
     if ours.dialect != other.dialect:
+        second = other.other_framework.name if other.other_framework else "Quarkus"
         reason = (
-            f"the application's files have keys of both Spring Boot and Quarkus, which disagree about {changed}. "
+            f"the application's files have keys of both Spring Boot and {second}, which disagree about {changed}. "
             f"Remove the keys of the framework that the application does not use, or {remedy}"
         )
         return Fault(name=str(main), reason=reason)

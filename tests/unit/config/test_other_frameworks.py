@@ -464,3 +464,28 @@ def test_profile_in_the_file_of_microprofile_is_not_ignored(run, profile):
     with pytest.raises(ConfigError, match=f"^application-{profile}.yml: .*set QUARKUS_PROFILE={profile} "):
         run(files)
     assert host(run(files | {"QUARKUS_PROFILE": profile})) == profile
+
+
+SPRING_KEY = "spring:\n  datasource:\n    url: x\n"
+SOURCES = {MAIN: kafka("prod"), "config-profile-dev.yaml": "sources: []\n"}
+
+
+@pytest.mark.parametrize(
+    ("files", "command", "words"),
+    [
+        ({MAIN: kafka("prod"), DEV: kafka("dev")}, "java -Dconfig.profile=dev", DEV),
+        ({MAIN: kafka("prod"), DEV: kafka("dev"), "JAVA_OPTS": "-Dconfig.profile=dev"}, "", DEV),
+        ({MAIN: MICRONAUT + SPRING_KEY + kafka("prod"), DEV: kafka("dev"), ENVIRONMENTS: "dev"}, "", "and Micronaut"),
+        (SOURCES | {"HELIDON_CONFIG_PROFILE": "dev"}, "", "config-profile-dev.yaml"),
+        (SOURCES, "java -Dconfig.profile=dev", "config-profile-dev.yaml"),
+    ],
+)
+def test_main_file_is_not_used_in_place_of_a_selected_profile(run, files, command, words):
+    with pytest.raises(ConfigError, match=words):
+        run(files, command)
+    assert host(run(files, command, bootstrap="named")) == "named"
+
+
+@pytest.mark.parametrize("files", [SOURCES, {MAIN: MICRONAUT + SPRING_KEY + kafka("prod"), DEV: kafka("dev")}])
+def test_main_file_is_used_if_no_profile_is_selected(run, files):
+    assert host(run(files)) == "prod"
