@@ -31,6 +31,7 @@ This module has no timers. `HeldWrite` and `PendingWrites` do the waiting, and r
 
 from collections import deque
 from collections.abc import Sequence
+from operator import add
 from typing import Final
 
 from tidegate.sidecar.core.cluster.view import Head
@@ -120,10 +121,11 @@ class Lifecycle:
         """Records that the write's response is being sent, and that the requests that depend on the write wait."""
         writes = self.pending
         if len(writes) >= WRITES_MAX:
-            # Merge the two neighbours that have the fewest names. Always merging into the oldest write would keep
-            # raising that write's offset.
-            sizes = [len(each.names) for each in writes]
-            at = min(range(len(writes) - 1), key=lambda index: (sizes[index] + sizes[index + 1], -index))
+            # Merge the latest two neighbours that have the fewest names. Always merging into the oldest write would
+            # keep raising that write's offset.
+            sizes = [each.name_count for each in writes]
+            pairs = list(map(add, sizes, sizes[1:]))
+            at = len(pairs) - 1 - pairs[::-1].index(min(pairs))
             merged = _move(writes[at], State.MERGED).merged_with(_move(writes[at + 1], State.MERGED))
             writes[at : at + 2] = [_move(merged, State.PENDING)]
         write.acknowledged = self._purgatory.turn.seq
@@ -158,7 +160,8 @@ class Lifecycle:
     def head_confirmed(self, head: Head) -> None:
         """Passes a new head of the metadata log to the unconfirmed writes, because their offsets may be unknown."""
         for write in self.unconfirmed:
-            write.resolve(head)
+            if write.head is None:
+                write.resolve(head)
         self.unfound.head_confirmed(head)
 
     def drop_failed(self) -> None:

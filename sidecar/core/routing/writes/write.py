@@ -58,6 +58,7 @@ class Write(DelayedOperation):
     Attributes:
         state: only `Lifecycle` changes it. A copy of a write stays `State.NEW`.
         names: the topics, groups, transactional ids and users that the write concerns.
+        name_count: the original size of ``names``. It is cached, because a long job compares hundreds after each write.
         deleted: the topics that the write has deleted.
         changes_partitions: the write creates or deletes topics, or adds partitions. That also affects the clients that
             already use these topics.
@@ -94,6 +95,7 @@ class Write(DelayedOperation):
         self._purgatory = requests.purgatory
         self.state = State.NEW
         self.names = _bounded(names)
+        self.name_count = len(self.names)
         self.deleted = Names()
         self.changes_partitions = True
         self.creates_logs = False
