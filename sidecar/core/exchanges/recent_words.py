@@ -78,6 +78,7 @@ def write_sentence(write: RecentWrite) -> str:
     if not (positions or write.waited_for):
         positions = _no_problem_clause(write.brokers, offset, was_held=write.outcome is not None)
     outcome = _WRITE_OUTCOMES.get(write.outcome, "answered before all brokers were known to have the change")
+    outcome += ", so that the client's other calls do not fail" * write.is_client_limit
     return _clauses(f"{_subject(write)} {waited}", positions, outcome)
 
 

@@ -26,6 +26,7 @@ class RecentWrite:
         decided_ms: the time at which the response was released or discarded.
         waited_ms: how long the response was held.
         outcome: how the hold ended, as in `actions.Released`, or None if the response was not held.
+        is_client_limit: the hold ended early so that the client's other calls would not fail.
         offset: the metadata offset that the brokers had to reach, or None if it is not known.
         waited_for: the last brokers that the write waited for.
         brokers: the known state of all brokers at ``decided_ms``.
@@ -39,6 +40,7 @@ class RecentWrite:
     decided_ms: float
     waited_ms: float
     outcome: str | None
+    is_client_limit: bool = False
     offset: Offset | None
     waited_for: tuple[NodeId, ...]
     brokers: Mapping[NodeId, Broker]
@@ -69,6 +71,7 @@ class RecentWrites:
         *,
         waited_ms: float = 0.0,
         outcome: str | None = None,
+        is_client_limit: bool = False,
         offset: Offset | None = None,
         waited_for: tuple[NodeId, ...] = (),
     ) -> None:
@@ -82,6 +85,7 @@ class RecentWrites:
                 decided_ms=now_ms,
                 waited_ms=waited_ms,
                 outcome=outcome,
+                is_client_limit=is_client_limit,
                 offset=offset,
                 waited_for=waited_for,
                 brokers=brokers,

@@ -11,6 +11,7 @@ from tests.unit.sidecar.net.brokers.network import delay
 from tests.unit.sidecar.net.late_cluster import CREATE, JAVA, LIBRDKAFKA, PYTHON, late_cluster
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.exchanges.recent_words import write_sentence
 
 pytestmark = pytest.mark.ci
 
@@ -57,6 +58,15 @@ async def test_a_script_that_creates_25_topics_keeps_the_barrier(network, softwa
         script = await late.connect(software)
         assert not any([await late.is_stale_after(script) for _ in range(25)])
         assert late.sidecar.app.driver.core.gate.barrier.bulk_jobs.count == 1
+
+
+@in_simulated_time
+async def test_the_recent_writes_name_the_cause_of_an_early_return(network):
+    async with late_cluster(network) as late:
+        await late.bulk_job()
+        first, *_, last = map(write_sentence, late.sidecar.app.driver.core.gate.barrier.recent.kept)
+    assert first.endswith("answered when all brokers had the change")
+    assert last.endswith("were known to have the change, so that the client's other calls do not fail")
 
 
 @in_simulated_time
