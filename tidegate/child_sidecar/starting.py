@@ -188,11 +188,16 @@ def _remedy(app: App, doubt: Doubt) -> str:
     while a change is still missing.
     """
     gate, cluster = app.driver.core.gate, app.driver.core.cluster
+    unfound = gate.barrier.lifecycle.unfound
+    permissions = " and ".join(unfound.denied)
     if cluster.lacks_head or (cluster.head_is_refused and cluster.validator.stands_still):
         cause = no_head(cluster.head_tracker.refusals.values())
-        return f"No command can confirm them with this login, because {cause}"
+        otherwise = [f"grant {permissions}"] if permissions else []
+        otherwise += ["send fewer changes in one request"] if unfound.has_unreadable else []
+        return f"No command can confirm them with this login, because {cause}" + (
+            f". Otherwise {' and '.join(otherwise)}" if otherwise else ""
+        )
     if doubt is Doubt.DENIED:
-        permissions = " and ".join(gate.barrier.lifecycle.unfound.denied)
         return f"The sidecar's principal lacks {permissions}; grant that for the next run. {_NO_COMMAND}"
     if doubt is Doubt.UNCHECKED:
         return f"They are too large to check; send fewer changes at a time. {_NO_COMMAND}"

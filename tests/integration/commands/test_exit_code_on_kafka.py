@@ -18,7 +18,7 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from tests.integration.commands.topic_job import running
+from tests.integration.commands.topic_job import BOB, running
 from tests.support import raw_topics
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.slot import SLOT
@@ -28,7 +28,6 @@ pytestmark = [pytest.mark.kafka, pytest.mark.timeout(400)]
 
 PLUGIN = Path(__file__).parents[1] / "java" / "SlowLogs.java"
 PAUSE_S = 10
-BOB = {"sasl.mechanism": "PLAIN", "sasl.username": "bob", "sasl.password": "bob-secret"}
 NEW_USER = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "job", "sasl.password": "secret"}
 
 

@@ -1,6 +1,7 @@
 """A job under `run -- COMMAND` that creates a topic with broker 2 as its leader.
 
 The topic has `one replica`, or two. An `ordinary` job also alters a config, and creates and deletes another topic.
+The job `clean up` only deletes the topic.
 """
 
 import json
@@ -8,6 +9,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
+BOB = {"sasl.mechanism": "PLAIN", "sasl.username": "bob", "sasl.password": "bob-secret"}
 COMMAND = """
 import json, os, sys
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
@@ -16,6 +18,9 @@ admin = AdminClient({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"],
 admin.list_topics(timeout=60)
 print("connected", flush=True)
 input()
+if job == "clean up":
+    admin.delete_topics([topic], operation_timeout=30)[topic].result()
+    sys.exit()
 replicas = [2] if job == "one replica" else [2, 1]
 admin.create_topics([NewTopic(topic, 1, replica_assignment=[replicas])])[topic].result()
 if job == "ordinary":

@@ -208,6 +208,11 @@ class UnfoundWrites:
         """The permissions for which brokers have refused checks."""
         return sorted({permission for entry in self._entries for permission in entry.denied})
 
+    @property
+    def has_unreadable(self) -> bool:
+        """Whether some write has no checks because its request was too large to keep."""
+        return any(not entry.checks.is_readable for entry in self._entries)
+
     def add_without_checks(self, write: Write) -> None:
         """Remembers the offset of a write, unless the write is confirmed at every listed broker."""
         if write.lacking(listed_brokers(self._cluster)) or write.lacks_list:

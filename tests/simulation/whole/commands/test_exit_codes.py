@@ -67,6 +67,7 @@ def test_it_fails_after_thirty_seconds(plan, remedy):
 def test_a_missing_permission_is_named_at_once(hidden, resource):
     world = run(Plan(hidden=hidden, may_describe=False, fault="all are late"))
     assert f"lacks Describe on the {resource}" in world.doubt
+    assert "Describe on the changed topics" in world.doubt, "the narrower permission is enough"
     assert world.waited_s < 0.5
 
 
