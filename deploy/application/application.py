@@ -12,7 +12,7 @@ import time
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer
 
 PAUSE_S = 2.0
-"""Longer than a round's two writes wait for the late broker. A client that mostly waits counts as a bulk job."""
+"""The pause between two rounds, so that a person can follow the output."""
 
 
 def exists(bootstrap: str, topic: str) -> bool:
