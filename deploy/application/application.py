@@ -12,7 +12,7 @@ import time
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer
 
 PAUSE_S = 2.0
-"""The pause between two rounds, so that a person can follow the output."""
+"""Longer than a round's two writes wait for the late broker. Otherwise the sidecar would warn of a bulk job."""
 
 
 def exists(bootstrap: str, topic: str) -> bool:
