@@ -199,10 +199,13 @@ def test_a_healthy_start_passes_on_kafka(kafka, fault):
 
 
 @pytest.mark.kafka
-def test_run_passes_beside_a_stuck_broker(kafka):
+def test_run_starts_its_command_beside_a_stuck_broker(kafka):
     kafka.pause_feed()
-    done = command("run", "--bootstrap", kafka.bootstrap, "--require-guarantee", "full", "--", "true")
-    assert done.returncode == 0, done.stderr
+    done = command("run", "--bootstrap", kafka.bootstrap, "--require-guarantee", "full", "--", "echo", "started")
+    assert done.stdout == "started\n", done.stderr
+    # No client has connected, so the command may have made changes directly, which the stuck broker would lack.
+    assert done.returncode == 4
+    assert f"not known to be applied on broker {max(kafka.brokers)}" in done.stderr
 
 
 @pytest.mark.kafka
