@@ -6,15 +6,15 @@ error message) for every error that it finds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from tidegate.config.faults import KeyPath
-from tidegate.config.rules import Violation, client_auth_faults, is_tls, needs_sasl, ssl_faults
+from tidegate.config.rules import Violation, blank_crl_faults, client_auth_faults, is_tls, needs_sasl, ssl_faults
 from tidegate.config.values import HostPort, may_collide
 
 if TYPE_CHECKING:
     from tidegate.config.backend import BackendConfig, BackendSecurity, Node, Quorum
+    from tidegate.config.document import Document
 
 _BROKER_KEYS = ("listen", "advertised_host", "replay_delay_ms", "publish_delay_ms")
 
@@ -108,23 +108,19 @@ def backend_faults(config: BackendConfig) -> Iterator[Violation]:
     yield from _port_faults(config)
 
 
-def blank_faults(config: BackendConfig, nulls: Mapping[KeyPath, str]) -> Iterator[Violation]:
-    """Check that the file has the word `null` wherever a null silently gives up data or a security check. YAML also
-    reads a key without a value as null, and a template leaves such a key if its variable is not set.
-
-    Args:
-        nulls: see `Document.nulls`.
+def null_faults(config: BackendConfig, document: Document) -> Iterator[Violation]:
+    """Check that the file has the word `null` wherever a null silently gives up data or a security check.
+    `rules.blank_faults` gives the reason.
     """
-    blanks = {path for path, text in nulls.items() if not text}
+    blanks = document.blanks
     # A user who writes `~` may mean the home folder.
-    is_tilde = nulls.get(("data_dir",)) == "~" and _serves_other_machines(config)
+    is_tilde = document.nulls.get(("data_dir",)) == "~" and _serves_other_machines(config)
     if (("data_dir",) in blanks or is_tilde) and _local_controllers(config):
         yield ("data_dir",), "has no value; name a folder, or write `data_dir: null` to keep everything only in memory"
     if ("local",) in blanks and len(config.nodes) > 1:
         yield ("local",), "has no value; list the nodes of this process, or write `local: null` to run all nodes here"
-    for section, ssl in (("quorum", config.quorum.ssl), ("security", config.security.ssl)):
-        if (at := (section, "ssl", "crl_file")) in blanks and ssl.ca_file is not None:
-            yield at, "has no value; name a file, or write `crl_file: null` to accept revoked certificates"
+    yield from blank_crl_faults(("quorum",), config.quorum.ssl, blanks)
+    yield from blank_crl_faults(("security",), config.security.ssl, blanks)
 
 
 def _local_controllers(config: BackendConfig) -> set[int]:

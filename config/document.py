@@ -62,6 +62,11 @@ class Document:
     nulls: Mapping[KeyPath, str] = field(default_factory=dict)
     suspects: frozenset[KeyPath] = frozenset()
 
+    @property
+    def blanks(self) -> set[KeyPath]:
+        """The paths of the keys without a value."""
+        return {path for path, text in self.nulls.items() if not text}
+
     def line(self, path: KeyPath) -> int:
         """Return the line number of the key at `path`. If the document does not have this key, return the line number
         of the nearest section that would contain the key.

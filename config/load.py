@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
@@ -22,7 +22,14 @@ from tidegate.config.files import Source, file_error, read_text, read_unmarked, 
 from tidegate.config.home import expand_home
 from tidegate.config.keys import key_at
 from tidegate.config.origin import Form, Interface, Origin
-from tidegate.config.rules import NEEDS_ADVERTISED_HOST, NEEDS_SIDECAR_IDENTITY, leads_to
+from tidegate.config.rules import (
+    NEEDS_ADVERTISED_HOST,
+    NEEDS_SIDECAR_IDENTITY,
+    Violation,
+    blank_faults,
+    blank_trust_faults,
+    leads_to,
+)
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
@@ -104,7 +111,7 @@ def load_sidecar(path: str | Path, command: Sequence[str] = ()) -> SidecarConfig
     """
     text = read_text(path)
     try:
-        return _parse(SidecarConfig, _document(text, str(path)), command)
+        return _parse_sidecar(_document(text, str(path)), command)
     except ConfigError:
         from tidegate.config.clients.properties import are_properties
 
@@ -126,7 +133,7 @@ def parse_sidecar(text: str, name: str, environment: Mapping[str, str] | None = 
     Raises:
         ConfigError: with all faults of the text, sorted by line.
     """
-    return _parse(SidecarConfig, _document(text, name, environment))
+    return _parse_sidecar(_document(text, name, environment))
 
 
 def load_backend(path: str | Path) -> BackendConfig:
@@ -163,7 +170,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     document = _document(text_of(path, content), str(path))
     if _fits_better(BackendConfig, SidecarConfig, document):
         return _parse_backend(document)
-    return _parse(SidecarConfig, document)
+    return _parse_sidecar(document)
 
 
 def read_command_config(
@@ -317,7 +324,7 @@ def _command_cluster(document: Document) -> tuple[Section, str]:
     tree: Plain = document.value
     match tree:
         case {"cluster": {"bootstrap_servers": _} | {"command_config": _}}:
-            return _parse(SidecarConfig, document).cluster, "cluster.security."
+            return _parse_sidecar(document).cluster, "cluster.security."
     around: KeyPath = ("cluster", "security")
     if isinstance(tree, dict) and "cluster" in tree:
         around = ()
@@ -327,6 +334,8 @@ def _command_cluster(document: Document) -> tuple[Section, str]:
     for key in reversed(around):
         tree = {str(key): tree}
     cluster = _from_document(_CommandConfig, document, tree, depth=len(around)).cluster
+    blanks = {(*around, *at) for at in document.blanks}
+    _refuse(document, ((at[len(around) :], why) for at, why in blank_trust_faults(cluster.security, blanks)))
     return cluster, "".join(f"{key}." for key in ("cluster", "security")[len(around) :])
 
 
@@ -426,14 +435,24 @@ def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) 
         raise
 
 
+def _parse_sidecar(document: Document, command: Sequence[str] = ()) -> SidecarConfig:
+    config = _parse(SidecarConfig, document, command)
+    _refuse(document, blank_faults(config, document.blanks))
+    return config
+
+
 def _parse_backend(document: Document) -> BackendConfig:
     from tidegate.config.backend import BackendConfig
-    from tidegate.config.backend_rules import blank_faults
+    from tidegate.config.backend_rules import null_faults
 
     config = _parse(BackendConfig, document)
-    if faults := [document.fault(at, reason) for at, reason in blank_faults(config, document.nulls)]:
-        raise ConfigError(faults)
+    _refuse(document, null_faults(config, document))
     return config
+
+
+def _refuse(document: Document, violations: Iterable[Violation]) -> None:
+    if faults := [document.fault(at, reason) for at, reason in violations]:
+        raise ConfigError(faults)
 
 
 def _expand_homes(model: type[BaseModel], document: Document, around: KeyPath = ()) -> None:

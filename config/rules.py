@@ -7,7 +7,7 @@ relative to that section.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from pydantic import model_validator
@@ -37,6 +37,8 @@ NEEDS_ADVERTISED_HOST = "bind has a wildcard address: name the host that clients
 NEEDS_SIDECAR_IDENTITY = (
     "must be sidecar: the sidecar terminates TLS, so brokers see its certificate and not the client's"
 )
+_TO_TRUST_SYSTEM = "to trust the system's CAs"
+_TO_ACCEPT_REVOKED = "to accept revoked certificates"
 
 
 def validator(faults: Callable[[Any], Iterator[Violation]]) -> Any:
@@ -244,6 +246,42 @@ def sidecar_faults(config: SidecarConfig) -> Iterator[Violation]:
     for index, server in enumerate(config.cluster.bootstrap_servers):
         if any(_is_own_port(server, listener) for listener in config.listeners) or server == config.admin.bind:
             yield ("cluster", "bootstrap_servers", index), "is a port of this sidecar; name a broker"
+
+
+def blank_faults(config: SidecarConfig, blanks: Collection[KeyPath]) -> Iterator[Violation]:
+    """Check that the file has the word `null` wherever a null silently gives up a security check. YAML also reads a key
+    without a value as null, and a template leaves such a key if its variable is not set.
+
+    Args:
+        blanks: the paths of the keys without a value.
+    """
+    if config.cluster.command_config is None:
+        yield from blank_trust_faults(config.cluster.security, blanks)
+    for index, listener in enumerate(config.listeners):
+        yield from blank_crl_faults(("listeners", index, "security"), listener.security.ssl, blanks)
+    yield from _blank_file(("admin", "token_file"), blanks, "to serve the reports without a token")
+    yield from _blank_file(("logging", "audit_file"), blanks, "to keep no audit log")
+
+
+def blank_trust_faults(security: ClusterSecurity, blanks: Collection[KeyPath]) -> Iterator[Violation]:
+    """Check the keys of `cluster.security` as `blank_faults` does."""
+    at = ("cluster", "security")
+    if is_tls(security.protocol):
+        yield from _blank_file((*at, "ssl", "ca_file"), blanks, _TO_TRUST_SYSTEM)
+        yield from _blank_file((*at, "ssl", "crl_file"), blanks, _TO_ACCEPT_REVOKED)
+    if (security.sasl.token_endpoint or "").lower().startswith("https:"):
+        yield from _blank_file((*at, "sasl", "token_endpoint_ca_file"), blanks, _TO_TRUST_SYSTEM)
+
+
+def blank_crl_faults(at: KeyPath, ssl: Ssl, blanks: Collection[KeyPath]) -> Iterator[Violation]:
+    """Check `ssl.crl_file` of a server's section `at` as `blank_faults` does, if the server verifies its peers."""
+    if ssl.ca_file is not None:
+        yield from _blank_file((*at, "ssl", "crl_file"), blanks, _TO_ACCEPT_REVOKED)
+
+
+def _blank_file(at: KeyPath, blanks: Collection[KeyPath], purpose_of_null: str) -> Iterator[Violation]:
+    if at in blanks:
+        yield at, f"has no value; name a file, or write `{at[-1]}: null` {purpose_of_null}"
 
 
 def _name_faults(listeners: tuple[Listener, ...]) -> Iterator[Violation]:

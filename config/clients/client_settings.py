@@ -185,12 +185,12 @@ def _stores(settings: Translation) -> None:
     for name in ("ssl.truststore.type", "ssl.keystore.type"):
         settings.choice(name, ("JKS", "PKCS12", "PEM"), "`keytool -importkeystore` converts other stores")
     settings.drop_if_system_ca("ssl.ca.location")
-    if settings.copy_file(
-        "ssl.ca_file", ("ssl.truststore.location", "ssl.ca.location"), ("ssl.truststore.certificates", "ssl.ca.pem")
-    ):
-        settings.copy("ssl.ca_password_file", "ssl.truststore.password", read=Property.inline)
-    else:
-        settings.copy_default_trust_store("ssl.ca_file", "ssl.ca_password_file")
+    settings.copy_trust_store(
+        "ssl.",
+        ("ssl.truststore.location", "ssl.ca.location"),
+        ("ssl.truststore.certificates", "ssl.ca.pem"),
+        ("ssl.truststore.password",),
+    )
     settings.copy("ssl.crl_file", "ssl.crl.location", read=as_path)
     if all(settings.has(f"ssl.{part}.location") for part in ("keystore", "certificate", "key")):
         # librdkafka loads the key store last, and so replaces the certificate and the key.

@@ -216,15 +216,13 @@ def _endpoint_trust_store(settings: Translation, *, has_tls: bool) -> None:
         return f"{JAAS}ssl.truststore.{name}", f"{_STRIMZI}ssl.truststore.{name}"
 
     settings.drop_if_system_ca("https.ca.location")
-    store = settings.copy_file(
-        "sasl.token_endpoint_ca_file",
+    settings.copy_trust_store(
+        "sasl.token_endpoint_",
         (*of_trust_store("location"), "https.ca.location"),
         (*of_trust_store("certificates"), "https.ca.pem"),
+        of_trust_store("password"),
+        has_tls=has_tls,
     )
-    if store:
-        settings.copy("sasl.token_endpoint_ca_password_file", *of_trust_store("password"), read=Property.inline)
-    elif has_tls:
-        settings.copy_default_trust_store("sasl.token_endpoint_ca_file", "sasl.token_endpoint_ca_password_file")
     name = f"{_STRIMZI}ssl.endpoint.identification.algorithm"
     if (check := settings.remaining.get(name)) and not settings.take(name):
         settings.put("sasl.token_endpoint_verify_hostname", False, check)

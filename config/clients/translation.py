@@ -31,6 +31,7 @@ _STORE_NONE: Final = (
     "file with the CAs in ssl.truststore.location (for an OAuth token endpoint, as an option in sasl.jaas.config), or "
     "remove the option from the sidecar's environment to trust the system's CAs"
 )
+_BLANK_STORE: Final = "has no value; name the trusted CAs here, or remove the setting to trust the system's CAs"
 _GARBLED: Final = re.compile(r"[\xc2-\xf4][\x80-\xbf]")
 """Matches the start of a UTF-8 character that was decoded as ISO 8859-1."""
 
@@ -145,6 +146,32 @@ class Translation:
             self.faults.append(named.fault(f"must name a file; put PEM text into {' or '.join(contents)}"))
         return named or inline
 
+    def copy_trust_store(
+        self,
+        prefix: str,
+        locations: tuple[str, ...],
+        contents: tuple[str, ...],
+        passwords: tuple[str, ...],
+        *,
+        has_tls: bool = True,
+    ) -> None:
+        """Set the configuration keys for the trusted CAs and for their store's password. These keys are `prefix`
+        followed by `ca_file` and `ca_password_file`. See `copy_file` for `locations` and `contents`.
+
+        A blank `ssl.truststore.*` property is an error, as in Java. A template leaves such a property if its variable
+        is not set, and the sidecar would then send its password to servers that the intended CAs have not signed.
+        """
+        key, password_key = f"{prefix}ca_file", f"{prefix}ca_password_file"
+        of_java = [
+            each for name in (*locations, *contents) if "truststore" in name if (each := self.remaining.get(name))
+        ]
+        if self.copy_file(key, locations, contents):
+            self.copy(password_key, *passwords, read=Property.inline)
+        elif has_tls and of_java:
+            self.faults.append(of_java[0].fault(_BLANK_STORE))
+        elif has_tls:
+            self._copy_default_trust_store(key, password_key)
+
     def system_property(self, name: str) -> Property | None:
         """Return the Java system property `name` (set with `-Dname=value`) as a `Property` object. Return None if the
         system property is not set or is empty.
@@ -153,7 +180,7 @@ class Translation:
             return None
         return Property(source=found.variable, line=None, key=name, value=found.value)
 
-    def copy_default_trust_store(self, key: str, password_key: str) -> None:
+    def _copy_default_trust_store(self, key: str, password_key: str) -> None:
         """Copy Java's system property `javax.net.ssl.trustStore` to the configuration key `key`. Also copy
         `javax.net.ssl.trustStorePassword` to the key `password_key`.
 
