@@ -54,14 +54,14 @@ class LazyGroup(click.Group):
             formatter.write_dl(list(COMMANDS.items()))
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parses the options before the command's name. If they are invalid, and `run -- COMMAND` follows, the exit
-        code is `NOT_STARTED`.
+        """Parses the options before the command's name. If they are invalid, and `run` follows with arguments that may
+        be a COMMAND, the exit code is `NOT_STARTED`.
         """
-        is_run_with_command = "--" in args and "run" in args[: args.index("--")]
+        may_run_command = "run" in args[:-1]
         try:
             return super().parse_args(ctx, args)
         except click.UsageError as error:
-            if not is_run_with_command:
+            if not may_run_command:
                 raise
             error.show()
             ctx.exit(NOT_STARTED)

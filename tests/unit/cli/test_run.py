@@ -73,6 +73,7 @@ def test_errors_of_a_file_have_line_numbers(tmp_path: Path) -> None:
         ("run --bootstrap 127.0.0.1:9 --brokers 3 --", 125),
         ("run --config a --level session -- terraform", 125),
         ("--bootstrap 127.0.0.1:9 run -- terraform", 125),
+        ("--bootstrap 127.0.0.1:9 run terraform plan", 125),
         ("run --bootstrap 127.0.0.1:9 --verbose", 2),
         ("run --bootstrap-server 127.0.0.1:9 --brokers 3", 2),
         ("run --bootstrap=127.0.0.1:9 --timeout=never", 2),
