@@ -5,6 +5,7 @@ Only the keys' values are compared, not the contents of the files that they refe
 """
 
 from collections.abc import Iterator
+from pathlib import Path
 
 from tidegate.config.files import DefaultTrustStore
 from tidegate.config.rules import is_tls
@@ -66,8 +67,12 @@ def _of_ssl(path: str, old: Ssl, new: Ssl) -> Iterator[str]:
 
 def _turned_off(path: str, old: Section, new: Section, *keys: str) -> Iterator[str]:
     for key in keys:
-        if _strength(getattr(new, key)) < _strength(getattr(old, key)):
+        before, after = getattr(old, key), getattr(new, key)
+        if _strength(after) < _strength(before):
             yield f"{path}.{key} is off"
+        elif isinstance(before, Path) and after in before.parents:
+            # A truncated file can end within a path. The folder `/etc/ssl/certs` has all the system's CAs.
+            yield f"{path}.{key} is only the beginning of the former path"
 
 
 def _strength(value: object) -> int:
