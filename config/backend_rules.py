@@ -114,7 +114,7 @@ def null_faults(config: BackendConfig, document: Document) -> Iterator[Violation
     """
     blanks = document.blanks
     # A user who writes `~` may mean the home folder.
-    is_tilde = document.nulls.get(("data_dir",)) == "~" and _serves_other_machines(config)
+    is_tilde = ("data_dir",) in document.tildes and _serves_other_machines(config)
     if (("data_dir",) in blanks or is_tilde) and _local_controllers(config):
         yield ("data_dir",), "has no value; name a folder, or write `data_dir: null` to keep everything only in memory"
     if ("local",) in blanks and len(config.nodes) > 1:

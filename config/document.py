@@ -48,7 +48,8 @@ class Document:
         faults: the errors, in the order of the document.
         faulty: the paths of the values that have an error. The path () means that the whole document is unusable.
         unbraced: the variable's name for each value that begins with `$NAME`. Without braces, it is not replaced.
-        nulls: the text of each value that is null, such as `null` or `~`. The text is empty for a key without a value.
+        blanks: the keys that have no value, or only an empty text, for example from an empty variable.
+        tildes: the keys whose value is `~`, which YAML reads as null.
         suspects: the keys that might be secrets because of a typing mistake. An example is `bc` in
             `{password: a,bc}` and in `bc: password`.
     """
@@ -59,13 +60,9 @@ class Document:
     faults: tuple[Fault, ...]
     faulty: frozenset[KeyPath]
     unbraced: Mapping[KeyPath, str] = field(default_factory=dict)
-    nulls: Mapping[KeyPath, str] = field(default_factory=dict)
+    blanks: frozenset[KeyPath] = frozenset()
+    tildes: frozenset[KeyPath] = frozenset()
     suspects: frozenset[KeyPath] = frozenset()
-
-    @property
-    def blanks(self) -> set[KeyPath]:
-        """The paths of the keys without a value."""
-        return {path for path, text in self.nulls.items() if not text}
 
     def line(self, path: KeyPath) -> int:
         """Return the line number of the key at `path`. If the document does not have this key, return the line number
@@ -132,7 +129,8 @@ def read_document(text: str, name: str, environment: Mapping[str, str]) -> Docum
         faults=tuple(reader.faults),
         faulty=frozenset(reader.faulty),
         unbraced=reader.unbraced,
-        nulls=reader.nulls,
+        blanks=frozenset(reader.blanks),
+        tildes=frozenset(reader.tildes),
         suspects=frozenset(reader.suspects),
     )
 
@@ -166,7 +164,8 @@ class _Reader:
     faults: list[Fault] = field(default_factory=list)
     faulty: set[KeyPath] = field(default_factory=set)
     unbraced: dict[KeyPath, str] = field(default_factory=dict)
-    nulls: dict[KeyPath, str] = field(default_factory=dict)
+    blanks: set[KeyPath] = field(default_factory=set)
+    tildes: set[KeyPath] = field(default_factory=set)
     suspects: set[KeyPath] = field(default_factory=set)
     _nodes: int = 0
 
@@ -248,13 +247,16 @@ class _Reader:
             return None
         if shell := _SHELL_VARIABLE.match(text):
             self.unbraced[path] = shell[1]
-        if "${" in text:
-            return self._substituted(path, event, text)
-        if not event.implicit[0]:
+        has_variable = "${" in text
+        if has_variable:
+            text = self._substituted(path, event, text)
+        if not text.strip():
+            self.blanks.add(path)
+        if has_variable or not event.implicit[0]:
             return text
+        if text == "~":
+            self.tildes.add(path)
         if text in _WORDS:
-            if _WORDS[text] is None:
-                self.nulls[path] = text
             return _WORDS[text]
         return int(text) if _INTEGER.fullmatch(text) else text
 

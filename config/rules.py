@@ -249,16 +249,19 @@ def sidecar_faults(config: SidecarConfig) -> Iterator[Violation]:
 
 
 def blank_faults(config: SidecarConfig, blanks: Collection[KeyPath]) -> Iterator[Violation]:
-    """Check that the file has the word `null` wherever a null silently gives up a security check. YAML also reads a key
-    without a value as null, and a template leaves such a key if its variable is not set.
+    """Check that the file has the word `null`, or `[]`, wherever a blank value would silently give up a security check.
+    YAML also reads a key without a value as null, and a template leaves such a key if its variable is not set.
 
     Args:
-        blanks: the paths of the keys without a value.
+        blanks: see `Document.blanks`.
     """
     if config.cluster.command_config is None:
         yield from blank_trust_faults(config.cluster.security, blanks)
     for index, listener in enumerate(config.listeners):
-        yield from blank_crl_faults(("listeners", index, "security"), listener.security.ssl, blanks)
+        at = ("listeners", index, "security")
+        yield from blank_crl_faults(at, listener.security.ssl, blanks)
+        if (clients := (*at, "allowed_clients")) in blanks and listener.security.client_auth == "required":
+            yield clients, "has no value; name the clients, or write `allowed_clients: []` to accept every certificate"
     yield from _blank_file(("admin", "token_file"), blanks, "to serve the reports without a token")
     yield from _blank_file(("logging", "audit_file"), blanks, "to keep no audit log")
 

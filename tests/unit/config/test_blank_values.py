@@ -75,6 +75,15 @@ def test_blank_key_is_refused_in_each_form_of_command_config(form, prefix, secur
     assert_needs_the_word_null(load_security, form.format(security), prefix + path)
 
 
+@pytest.mark.parametrize("value", ['""', "' '", '"${BLANK}"', '"${NOT_SET:-}"'])
+def test_blank_list_of_clients_does_not_admit_every_certificate(value, monkeypatch):
+    monkeypatch.setenv("BLANK", "")
+    text = f"{BROKERS}listeners:\n  - {CLIENT_CERTIFICATES}\n".replace(", KEY: VALUE}", "}, allowed_clients: VALUE")
+    with pytest.raises(ConfigError, match=r"allowed_clients: has no value; .* write `allowed_clients: \[\]`"):
+        load_sidecar(saved(text.replace("VALUE", value)))
+    assert load_sidecar(saved(text.replace("VALUE", "[]"))).listeners[0].security.allowed_clients == ()
+
+
 @pytest.mark.parametrize(
     "text",
     [
