@@ -324,7 +324,7 @@ def _refuse_config_server(application: Application, server: Property, clients: I
     servers = next((each.settings[SERVERS] for each in clients if SERVERS in each.settings), None)
     if servers and servers.line is None:
         return
-    if application.needs_servers or (servers and application.prefers_servers):
+    if application.needs_servers or application.prefers_servers:
         reason = (
             "imports settings from a config server, which the sidecar cannot read, and which may name other brokers. "
             f"Either {NAME_BROKERS}, or override each of the file's keys for brokers with its environment variable, "

@@ -426,8 +426,9 @@ def test_mandatory_config_server_is_refused_unless_the_brokers_are_named_elsewhe
     assert load_cluster(None, file).bootstrap_servers[0].host == "named"
 
 
-def test_chart_does_not_prefer_brokers_that_a_config_server_may_override(project):
-    file = project({PROPERTIES: f"{IMPORT}{SERVERS}=a", "TIDEGATE_PREFER_FILE_BROKERS": "true"})
+@pytest.mark.parametrize("text", [f"{SERVERS}=a", "spring.kafka.security.protocol=SSL"])
+def test_chart_uses_neither_the_files_brokers_nor_its_default_if_a_config_server_may_name_others(project, text):
+    file = project({PROPERTIES: IMPORT + text, "TIDEGATE_PREFER_FILE_BROKERS": "true"})
     with pytest.raises(ConfigError, match="config server"):
         parse_sidecar(f"cluster: {{bootstrap_servers: default, command_config: {file}}}", "f")
 
