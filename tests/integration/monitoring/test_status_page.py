@@ -260,7 +260,8 @@ async def test_slow_broker_is_marked():
 async def test_a_held_write_on_a_narrow_screen() -> None:
     async with FakeCluster(2, offset=123_456_487) as cluster, Browser.start() as browser:
         cluster.brokers[1].handlers[ApiKey.UPDATE_FEATURES] = lambda request: {}
-        config = settings(cluster.brokers[1].address, consistency={**PATIENT, "write_barrier": "effective"})
+        consistency = {"wait_timeout_ms": 300_000, "write_barrier": "effective"}
+        config = settings(cluster.brokers[1].address, consistency=consistency)
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
@@ -269,19 +270,27 @@ async def test_a_held_write_on_a_narrow_screen() -> None:
                 cluster.commit(seen_by=(1,))
                 await client.send(ApiKey.UPDATE_FEATURES, 1, {"timeout_ms": 600_000})
                 await browser.until(rf"/every broker to reach metadata offset 123\s456\s488/.test({TEXT})")
-                for width in range(320, 400, 5):
-                    await resize(browser, width)
-                    assert await browser.evaluate(BROKEN_NUMBERS) == []
-                    assert await browser.evaluate("document.documentElement.scrollWidth") <= width
                 cluster.brokers[2].position = cluster.offset
                 await browser.until(f"{TEXT}.includes('488 to be applied')")
                 cluster.commit()
                 await client.receive()
-            await browser.until(f"{TEXT}.includes('longest for broker')")
-            assert "; ; " not in await browser.evaluate(TEXT)
-            await browser.until(rf"/held for the brokers\s+1\s+of 1 metadata write[^]*For 1 held write/.test({TEXT})")
-            await resize(browser, 320)
-            assert await browser.evaluate("document.documentElement.scrollWidth") <= 320
+                await browser.until(f"{TEXT}.includes('longest for broker')")
+                assert "; ; " not in await browser.evaluate(TEXT)
+                await browser.until(
+                    rf"/held for the brokers\s+1\s+of 1 metadata write[^]*For 1 held write/.test({TEXT})"
+                )
+
+                # The widths come last, because the sidecar meanwhile finds that the metadata log stands still.
+                cluster.commit(seen_by=(1,))
+                await client.send(ApiKey.UPDATE_FEATURES, 1, {"timeout_ms": 600_000})
+                await browser.until(rf"/every broker to reach metadata offset 123\s456\s490/.test({TEXT})")
+                for width in range(320, 400, 5):
+                    await resize(browser, width)
+                    assert await browser.evaluate(BROKEN_NUMBERS) == []
+                    assert await browser.evaluate("document.documentElement.scrollWidth") <= width
+                assert "every broker to reach" in await browser.evaluate(TEXT)
+                cluster.commit()
+                await client.receive()
             assert browser.errors == []
 
 
