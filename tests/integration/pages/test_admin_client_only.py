@@ -30,9 +30,8 @@ class AdminThroughSidecar(cases.Access):
 @pytest.fixture
 def sidecar(kafka):
     (line,) = commands(ROOT / "docs/deploy.md", "Only for the admin client")
-    *start, barrier = shlex.split(line)
-    assert start == ["tidegate", "run", "--bootstrap", "kafka-1:9092", "--write-barrier"]
-    with SidecarProcess(kafka.bootstrap, settings={"consistency": {"write_barrier": barrier, **PATIENT}}) as process:
+    assert shlex.split(line) == ["tidegate", "run", "--bootstrap", "kafka-1:9092"]
+    with SidecarProcess(kafka.bootstrap, settings={"consistency": PATIENT}) as process:
         yield process
 
 
