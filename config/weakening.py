@@ -72,7 +72,7 @@ def _turned_off(path: str, old: Section, new: Section, *keys: str) -> Iterator[s
             yield f"{path}.{key} is off"
         elif isinstance(before, Path) and after in before.parents:
             # A truncated file can end within a path. The folder `/etc/ssl/certs` has all the system's CAs.
-            yield f"{path}.{key} is only the beginning of the former path"
+            yield f"{path}.{key} is a parent folder of the former path"
 
 
 def _strength(value: object) -> int:

@@ -31,7 +31,7 @@ _STORE_NONE: Final = (
     "file with the CAs in ssl.truststore.location (for an OAuth token endpoint, as an option in sasl.jaas.config), or "
     "remove the option from the sidecar's environment to trust the system's CAs"
 )
-_BLANK_STORE: Final = "has no value; name the trusted CAs here, or remove the setting to trust the system's CAs"
+_BLANK_STORE: Final = "has no value; name the trusted CAs here, or remove the setting to use the default trust store"
 _GARBLED: Final = re.compile(r"[\xc2-\xf4][\x80-\xbf]")
 """Matches the start of a UTF-8 character that was decoded as ISO 8859-1."""
 

@@ -36,7 +36,7 @@ def parsed(text):
         ("[kafka.test]", "[]", "cluster.allowed_hosts is off"),
         ("[kafka.test]", "['*']", "cluster.allowed_hosts allows all hosts"),
         ("/brokers", "null", "cluster.security.ssl.ca_file is off"),
-        ("/brokers", "/", "cluster.security.ssl.ca_file is only the beginning of the former path"),
+        ("/brokers", "/", "cluster.security.ssl.ca_file is a parent folder of the former path"),
         ("true", "false", "cluster.security.ssl.verify_hostname is off"),
         ("TLSv1.3", "TLSv1.2", "cluster.security.ssl.min_version is TLSv1.2 instead of TLSv1.3"),
         ("https", "http", "cluster.security.sasl.token_endpoint has no TLS"),
