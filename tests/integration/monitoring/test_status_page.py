@@ -291,6 +291,9 @@ async def test_a_held_write_on_a_narrow_screen() -> None:
                 assert "every broker to reach" in await browser.evaluate(TEXT)
                 cluster.commit()
                 await client.receive()
+            await browser.until(rf"/held for the brokers\s+2\s+of 2 metadata writes/.test({TEXT})")
+            await resize(browser, 320)
+            assert await browser.evaluate("document.documentElement.scrollWidth") <= 320
             assert browser.errors == []
 
 
