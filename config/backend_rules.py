@@ -109,8 +109,10 @@ def backend_faults(config: BackendConfig) -> Iterator[Violation]:
 
 
 def null_faults(config: BackendConfig, document: Document) -> Iterator[Violation]:
-    """Check that the file has the word `null` wherever a null silently gives up data or a security check.
-    `rules.blank_faults` gives the reason.
+    """Yield an error for each key of the backend's YAML file that has no value, if that would lose data or turn a
+    security check off. For example, with `data_dir:` the backend would keep its metadata only in memory.
+
+    A template leaves a key without a value if its variable is not set. So a user who wants null has to write the word.
     """
     blanks = document.blanks
     # A user who writes `~` may mean the home folder.

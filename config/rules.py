@@ -249,11 +249,14 @@ def sidecar_faults(config: SidecarConfig) -> Iterator[Violation]:
 
 
 def blank_faults(config: SidecarConfig, blanks: Collection[KeyPath]) -> Iterator[Violation]:
-    """Check that the file has the word `null`, or `[]`, wherever a blank value would silently give up a security check.
-    YAML also reads a key without a value as null, and a template leaves such a key if its variable is not set.
+    """Yield an error for each key of the sidecar's YAML file that has no value, and would therefore turn a security
+    check off. An example is `ca_file:`.
+
+    A template leaves a key without a value if its variable is not set. So a user who wants to turn the check off has to
+    write `null`, or `[]` for a list.
 
     Args:
-        blanks: see `Document.blanks`.
+        blanks: the paths of the keys that have no value.
     """
     if config.cluster.command_config is None:
         yield from blank_trust_faults(config.cluster.security, blanks)
@@ -267,7 +270,9 @@ def blank_faults(config: SidecarConfig, blanks: Collection[KeyPath]) -> Iterator
 
 
 def blank_trust_faults(security: ClusterSecurity, blanks: Collection[KeyPath]) -> Iterator[Violation]:
-    """Check the keys of `cluster.security` as `blank_faults` does."""
+    """Yield an error for each CA file or revocation list in `cluster.security` whose key has no value, if the sidecar
+    would use that key for a TLS connection. `blanks` has the paths of the keys without a value.
+    """
     at = ("cluster", "security")
     if is_tls(security.protocol):
         yield from _blank_file((*at, "ssl", "ca_file"), blanks, _TO_TRUST_SYSTEM)
@@ -277,7 +282,12 @@ def blank_trust_faults(security: ClusterSecurity, blanks: Collection[KeyPath]) -
 
 
 def blank_crl_faults(at: KeyPath, ssl: Ssl, blanks: Collection[KeyPath]) -> Iterator[Violation]:
-    """Check `ssl.crl_file` of a server's section `at` as `blank_faults` does, if the server verifies its peers."""
+    """Yield an error if a server verifies its clients' certificates, and its key `ssl.crl_file` has no value.
+
+    Args:
+        at: the path of the section that contains `ssl`.
+        blanks: the paths of the keys that have no value.
+    """
     if ssl.ca_file is not None:
         yield from _blank_file((*at, "ssl", "crl_file"), blanks, _TO_ACCEPT_REVOKED)
 

@@ -71,7 +71,8 @@ def _turned_off(path: str, old: Section, new: Section, *keys: str) -> Iterator[s
         if _strength(after) < _strength(before):
             yield f"{path}.{key} is off"
         elif isinstance(before, Path) and after in before.parents:
-            # A truncated file can end within a path. The folder `/etc/ssl/certs` has all the system's CAs.
+            # A half-written file can end in the middle of a path. If `/etc/ssl/certs/own.pem` is cut to
+            # `/etc/ssl/certs`, the sidecar would trust all the system's CAs.
             yield f"{path}.{key} is a parent folder of the former path"
 
 

@@ -93,7 +93,8 @@ def choose(clients: Sequence[Client], warn: Callable[[str], None], *, needs_serv
             break
     if not login and (unused := next((each for each in clients[0].settings.values() if _is_unused(each)), None)):
         warn(str(unused.fault("has no effect, so TLS and SASL are not used; set security.protocol")))
-    # Unlike Java's client, a framework such as Spring Boot takes a blank trust store for none.
+    # Spring Boot treats a trust store setting with an empty value as not set. Remove such settings here, because they
+    # would later be refused, as Java's Kafka client refuses them.
     login = {name: each for name, each in login.items() if each.value or not name.startswith("ssl.truststore.")}
     found = {name: _adapted_for_sidecar(setting) for name, setting in login.items()}
     for client in clients:

@@ -54,8 +54,10 @@ class LazyGroup(click.Group):
             formatter.write_dl(list(COMMANDS.items()))
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parses the options before the command's name. If they are invalid, and `run` follows with arguments that may
-        be a COMMAND, the exit code is `NOT_STARTED`.
+        """Parses the options that stand between `tidegate` and the subcommand.
+
+        If such an option is invalid in a line like `tidegate --typo run terraform plan`, the exit code is 125
+        (`NOT_STARTED`). A script would take the usual code 2 for the result of `terraform plan`.
         """
         may_run_command = "run" in args[:-1]
         try:
