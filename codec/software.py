@@ -16,11 +16,15 @@ _FIRST_VERSION_WITH_NAME: Final = 3
 
 class Software(Enum):
     """The Kafka library that a client uses. This enum lists only the libraries that need special handling. All other
-    libraries are `OTHER`, or `UNNAMED` if they send no name.
+    libraries are `OTHER`, or `UNNAMED` if they send no name. A value is the name that the library sends, if it has one.
     """
 
     UNNAMED = ""
-    """The client sent no name. This applies to kafkajs, aiokafka, and clients that are older than Kafka 2.4."""
+    """The client sent no name. This applies to kafkajs, and to clients that are older than Kafka 2.4."""
+    AIOKAFKA = "version 0"
+    """The client sent version 0 of ApiVersions, which has no name. aiokafka does that, and so does kafka-go."""
+    LIBRDKAFKA = "librdkafka"
+    CONFLUENT_KAFKA = "confluent-kafka-python"
     FRANZ_GO = "kgo"
     SARAMA = "sarama"
     KAFKA_PYTHON = "kafka-python"
@@ -28,8 +32,13 @@ class Software(Enum):
     OTHER = "other"
     """Any other name."""
 
+    @property
+    def has_name(self) -> bool:
+        """Whether the client has sent a software name."""
+        return self not in (Software.UNNAMED, Software.AIOKAFKA)
 
-_NAMED: Final = {each.value: each for each in Software if each not in (Software.UNNAMED, Software.OTHER)}
+
+_NAMED: Final = {each.value: each for each in Software if each.has_name and each is not Software.OTHER}
 
 
 def software_of(payload: bytes) -> Software:
@@ -39,7 +48,7 @@ def software_of(payload: bytes) -> Software:
     """
     _, api_version, _ = peek_request(payload)
     if api_version < _FIRST_VERSION_WITH_NAME:
-        return Software.UNNAMED
+        return Software.UNNAMED if api_version else Software.AIOKAFKA
     if not any(name.encode() in payload for name in _NAMED):
         # A substring search is faster than decoding, and every connection begins with this request.
         return Software.OTHER

@@ -16,7 +16,7 @@ from tidegate.codec.compiled import decoder
 from tidegate.codec.errors import CodecError
 from tidegate.codec.headers import client_id_of, peek_request, request_body_offset, request_state
 from tidegate.codec.registry import request_table
-from tidegate.codec.software import Software, software_of
+from tidegate.codec.software import software_of
 
 MISREAD_BY_KAFKAJS: Final = frozenset({ApiKey.ALTER_PARTITION_REASSIGNMENTS, ApiKey.LIST_PARTITION_REASSIGNMENTS})
 """The only APIs that kafkajs uses in a flexible version. It skips a tagged field by a wrong length."""
@@ -64,7 +64,7 @@ def rules_out_kafkajs(payload: bytes) -> bool:
     The result is True if the request has a software name or a `ConsistencyState`, because kafkajs sends neither.
     """
     try:
-        if peek_request(payload)[0] == ApiKey.API_VERSIONS and software_of(payload) is not Software.UNNAMED:
+        if peek_request(payload)[0] == ApiKey.API_VERSIONS and software_of(payload).has_name:
             return True
         return request_state(payload) is not None
     except CodecError:

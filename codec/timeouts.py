@@ -96,7 +96,7 @@ def needs_request_body(api_key: int, api_version: int, software: Software) -> bo
     `timeout_response`.
     """
     if api_key == ApiKey.METADATA:
-        return software is Software.UNNAMED and api_version == _KAFKAJS_METADATA
+        return not software.has_name and api_version == _KAFKAJS_METADATA
     return api_key == ApiKey.DESCRIBE_CLUSTER
 
 
@@ -145,7 +145,7 @@ def _is_kafkajs_admin(api_version: int, request: Mapping[str, Any], software: So
     automatic topic creation. A request for all topics may come from sarama, which would then list no topics.
     """
     return (
-        software is Software.UNNAMED
+        not software.has_name
         and api_version == _KAFKAJS_METADATA
         and bool(request["topics"])
         and not request["allow_auto_topic_creation"]

@@ -13,7 +13,7 @@ which `clients` and `brokers` execute. The driver knows these two packages only 
     sockets                  tcp, tls, closing
     delaying retries         backoff
     sharing the event loop   piecewise_tasks, iteration_limit
-    limiting memory          response_budget, read_ahead
+    limiting memory          request_budget, response_budget, read_ahead
     logins                   credentials
     for operators            admin (reports, metrics and the log), health, health_watcher, audit
 """

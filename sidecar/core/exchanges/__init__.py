@@ -9,5 +9,6 @@ then adds `actions` to the current `turn`. `actions` also defines `Outcome`, whi
     which request delays a response    head_of_line
     how a connection ends              lifecycle, backlog
     what a request contains            names, consistency_state
+    what a client library tolerates    libraries
     the `/recent` report               recent_reads, recent_writes, recent_words, recent_causes
 """

@@ -119,8 +119,8 @@ class ProducerLeft:
 
 
 @dataclass(frozen=True, slots=True)
-class RecordsRefused:
-    """The sidecar has refused a client's records, because the client's broker may still have a deleted topic's log."""
+class RecordsForOldLog:
+    """A client has sent records for a deleted topic whose log the client's broker may still have."""
 
     connection: ClientConnection
 
@@ -280,7 +280,7 @@ Event = (
     | RequestReceived
     | UseRequested
     | ProducerLeft
-    | RecordsRefused
+    | RecordsForOldLog
     | ResponseReceived
     | LeaderChanged
     | ResponseBuilt

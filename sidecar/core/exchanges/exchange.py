@@ -137,6 +137,8 @@ class Exchange:
     Attributes:
         kind: whether the request is a read, a write or a plain request.
         creates: a Metadata request is sent as its client wrote it, and so may create topics (see `topic_creation`).
+        never_creates: a Metadata request names a topic that was being deleted, so ``creates`` stays False (see
+            `open_deletions`).
         missing: the topics that the request is creating. This is set while the response is held or the request is
             repeated.
         created_by: a head of the metadata log that includes the creation of those topics. It is -1 until the
@@ -182,6 +184,7 @@ class Exchange:
         "is_refresh",
         "kind",
         "missing",
+        "never_creates",
         "new_topics",
         "overtaken",
         "pinned",
@@ -279,7 +282,7 @@ class Exchange:
         self.rejection: Rejection | None = None
         self.recent: RecentRead | None = None
         self.use: Use | None = None
-        self.creates = False
+        self.creates = self.never_creates = False
         self.overtaken = False
 
     def enter(self, state: State) -> None:
@@ -425,7 +428,9 @@ class Exchange:
         broker that handled the copy much later could recreate a topic that has been deleted since. A request that
         delays produce or fetch is sent unchanged, because it has no time for a second round trip.
         """
-        if not self.is_repeated:
+        if self.never_creates:
+            self.creates = False
+        elif not self.is_repeated:
             self.creates |= channel is self.connection.upstream or self.stalled
 
     def record_incarnation(self, channel: Channel, broker: Broker | None, seq: Seq) -> None:

@@ -6,6 +6,6 @@ Read `disposition` first, which decides from a request's first bytes whether the
 `requests` parses such a request, and `named` finds its topics and groups. `responses` parses the response, and uses
 `addresses` to replace the brokers' addresses. `response_cache` saves that work when a broker repeats a response.
 
-    what a response means         write_outcomes, assignments
+    what a response means         write_outcomes, deleted_topics, assignments
     how a connection is set up    versions, raw_tokens, login_refusal
 """

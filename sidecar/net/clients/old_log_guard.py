@@ -4,6 +4,8 @@ The guard takes these topics out of a Produce request, forwards the rest, and ad
 partitions to the broker's response. A request in which no topic is left is forwarded too. The broker's empty response
 then comes in the right order, and has the client's throttle time.
 
+Unless the client's library is in `RETRIES_EACH_PARTITION`, the guard takes out all topics of such a request.
+
 Nothing is held, because a request can mix topics, and a broker can be stuck for an hour.
 """
 
@@ -16,8 +18,9 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.frames import frame
 from tidegate.codec.produce_topics import ELEMENTS_MAX, TopicKey, produced_topics, with_errors, without_topics
 from tidegate.sidecar.core.cluster.ids import broker_name
-from tidegate.sidecar.core.exchanges.events import RecordsRefused
+from tidegate.sidecar.core.exchanges.events import RecordsForOldLog
 from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Request
+from tidegate.sidecar.core.exchanges.libraries import RETRIES_EACH_PARTITION
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.relay import RequestTemplate
 
@@ -57,7 +60,7 @@ class OldLogGuard:
     request. Otherwise their records would reach the new log before the records that the producer has to retry.
     """
 
-    __slots__ = ("_client", "_driver", "_unread")
+    __slots__ = ("__weakref__", "_client", "_driver", "_unread")
 
     def __init__(self, driver: Driver, client: "Client") -> None:
         self._driver = driver
@@ -70,45 +73,65 @@ class OldLogGuard:
         """Whether the next Produce request has to be passed to `forward`."""
         return bool(self._unread) or self._driver.core.gate.old_logs.watches(self._client.connection.node_id)
 
+    def reserves(self, size: int) -> bool:
+        """Reserves memory for buffering an incomplete Produce request. Returns False if the request has to be forwarded
+        as it arrives.
+        """
+        return size <= REQUEST_BYTES_MAX and self._driver.request_budget.admits(self, size)
+
+    def holds_request(self) -> bool:
+        """Returns whether a request still uses memory, because it is incomplete or the broker has not read it."""
+        client = self._client
+        return not client.closing() and (client.relay.client.kept_bytes > 0 or client.upstream.undelivered_bytes > 0)
+
     def forward(self, request: Request, correlation_id: int, data: memoryview, size: int) -> bool:
         """Sends a Produce request to the broker without the deleted topics, if it has any. Otherwise returns False, and
         the caller has to forward the request.
 
         Args:
-            data: begins with the request's payload. It has the whole payload if ``size`` is at most
-                `REQUEST_BYTES_MAX`.
+            data: begins with the request's payload. It has the whole payload, unless `reserves` has returned False.
         """
-        driver, node_id = self._driver, self._client.connection.node_id
-        old_logs = driver.core.gate.old_logs
+        driver, connection = self._driver, self._client.connection
+        old_logs, node_id = driver.core.gate.old_logs, connection.node_id
         now_ms = driver.now_ms()
         self._unread = {key: refusal for key, refusal in self._unread.items() if not refusal.is_read(now_ms)}
         if size > REQUEST_BYTES_MAX:
             self._count_unproven(request, f"the request has more than {REQUEST_BYTES_MAX} bytes")
+            return False
+        if len(data) < size:
+            self._count_unproven(request, "the sidecar is buffering too many other requests")
             return False
         payload = bytes(data[:size])
         try:
             topics = produced_topics(payload)
             keys = {topic.key for topic in topics}
             deleted = old_logs.refused(node_id, keys)
-            refused = deleted | (keys & self._unread.keys())
+            demanded = set() if deleted and old_logs.gives_up(connection, now_ms) else self._widened(deleted, keys)
+            refused = self._widened(demanded | (keys & self._unread.keys()), keys)
             rest, partitions = without_topics(payload, topics, refused) if refused else (payload, ())
         except CodecError:
             self._count_unproven(request, f"the request is malformed, or has more than {ELEMENTS_MAX} partitions")
             return False
-        if any(old_logs.may_be_deleted(node_id, key) for key in keys - refused):
+        if deleted - refused:
+            self._count_unproven(request, "the broker answers clients, but the sidecar cannot probe it")
+        elif any(old_logs.may_be_deleted(node_id, key) for key in keys - refused):
             self._count_unproven(request, "the sidecar does not know the names or ids of all deleted topics")
-        if not refused:
-            return False
-        request = replace(request, refused=partitions)
-        self._client.relay.forward_changed(RequestTemplate(request), correlation_id, frame(rest), driver.clock_s())
-        if deleted:
-            self._unread |= dict.fromkeys(deleted, _Refusal(request))
+        if refused:
+            request = replace(request, refused=partitions)
+            self._client.relay.forward_changed(RequestTemplate(request), correlation_id, frame(rest), driver.clock_s())
+        if demanded:
+            self._unread |= dict.fromkeys(demanded, _Refusal(request))
             why = (
                 f"{broker_name(node_id)} is not known to have applied the deletion of their topic, and would lose them"
             )
             driver.warn(self._client.peer, f"gets NOT_LEADER_OR_FOLLOWER for records, because {why}")
-            driver.handle(RecordsRefused(self._client.connection))
-        return True
+        if deleted:
+            driver.handle(RecordsForOldLog(connection))
+        return bool(refused)
+
+    def _widened(self, refused: set[TopicKey], keys: set[TopicKey]) -> set[TopicKey]:
+        """Returns all topics of the request (``keys``) instead of ``refused``, if the client needs a whole refusal."""
+        return keys if refused and self._client.connection.software not in RETRIES_EACH_PARTITION else refused
 
     def complete(self, exchange: Exchange, payload: bytes, now_ms: float) -> bytes:
         """Returns the broker's response with an error for each partition that `forward` has taken out of the request.

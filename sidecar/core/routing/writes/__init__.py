@@ -42,6 +42,7 @@ The other modules handle special cases:
 - `write_searches` confirms writes on a cluster that does not report the log head or the brokers' metadata offsets.
 - `final_wait` delays the sidecar's exit. `unfound_writes` keeps the unconfirmed writes for it, `final_checks` builds
   their checks, and `verdict` and `doubts` decide the exit code.
-- `old_logs` remembers the brokers that may still append records to the logs of a deleted topic.
+- `old_logs` remembers the brokers that may still append records to the logs of a deleted topic, in a table of
+  `unapplied_deletions`. `open_deletions` keeps a topic from being created automatically while it is being deleted.
 - `unlisted_brokers` releases a held response before the client closes its connection to a broker that has left.
 """

@@ -14,20 +14,16 @@ Before version 6, a DeleteTopics response has no topic ids. The sidecar then ref
 have given that name. If one is the id of the new topic, the broker would have rejected it too.
 
 The sidecar never starts or continues a refusal whose end it could not notice, for example at a broker that reports no
-metadata offset.
+metadata offset. So it also forwards the records while it cannot probe a broker that answers clients (`gives_up`).
 """
 
 from collections import OrderedDict, deque
 from collections.abc import Collection
-from contextlib import suppress
-from dataclasses import dataclass, field
 from itertools import islice, takewhile
-from typing import Final, NamedTuple, TypeVar
+from math import inf
+from typing import Final, TypeVar
 
-from tidegate.codec import CodecError, decode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.headers import response_body_offset
 from tidegate.codec.produce_topics import TopicKey
 from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NewTopics
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq, is_bootstrap
@@ -35,113 +31,21 @@ from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.actions import WatchUses
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.exchanges.names import Names
+from tidegate.sidecar.core.exchanges.names import Names, Resource
+from tidegate.sidecar.core.messages.deleted_topics import DeletedTopics
 from tidegate.sidecar.core.routing.purgatory import NEXT_HEAD, Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes.unapplied_deletions import TOPICS_MAX, Deletion, UnappliedDeletions
 from tidegate.sidecar.core.routing.writes.use_table import UseTable
 from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite
-from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import WaitReason
 
-TOPICS_MAX: Final = 10_000
-"""How many deleted topics are remembered for one broker. Beyond that, the oldest deletions are forgotten."""
-RESPONSE_BYTES_MAX: Final = 262_144
-"""The size of the largest DeleteTopics response that is decoded. The decoding does not yield to the event loop."""
+ANSWER_MS: Final = 1000
+"""A broker counts as paused if it answers no client for this long after it was sent a Produce request."""
 _CREATED_MAX: Final = 1024
-_GONE: Final = (ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
-"""The error codes with which DeleteTopics says that a topic does not exist now. After any other error, such as a
-timeout, the topic may still be in use.
-"""
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
-
-
-class DeletedTopics(NamedTuple):
-    """The names and ids of deleted topics.
-
-    Attributes:
-        without_id: the names for which the DeleteTopics response had no id.
-        is_complete: False if further topics were deleted, of which not even the names are known.
-    """
-
-    names: frozenset[str] = frozenset()
-    ids: frozenset[bytes] = frozenset()
-    without_id: frozenset[str] = frozenset()
-    is_complete: bool = True
-
-    @property
-    def size(self) -> int:
-        """How much these topics count toward `TOPICS_MAX`."""
-        return max(len(self.names), len(self.ids), 1)
-
-
-@dataclass(eq=False, slots=True)
-class _Deletion:
-    """One DeleteTopics request that has been answered.
-
-    Attributes:
-        arrived: the sequence number of the event in which the request arrived.
-        bound: the metadata offset from which a broker has the deletion.
-        is_acknowledged: a client may act on the deletion, so records are refused.
-    """
-
-    topics: DeletedTopics
-    arrived: Seq
-    answered_ms: float
-    bound: Bound = field(default_factory=Bound)
-    is_acknowledged: bool = False
-
-
-class _Unapplied:
-    """The deletions that one broker is not known to have applied, the oldest first.
-
-    Attributes:
-        acknowledged: how many of the deletions are acknowledged.
-    """
-
-    def __init__(self) -> None:
-        self.deletions: dict[_Deletion, None] = {}
-        self.acknowledged = 0
-        self._size = 0
-        # The latest deletion that has not fitted into `TOPICS_MAX`. It stands for the earlier ones too.
-        self._forgotten: _Deletion | None = None
-        self._topics: DeletedTopics | None = None
-
-    def add(self, deletion: _Deletion) -> None:
-        self.deletions[deletion] = None
-        self._size += deletion.topics.size
-        while self._size > TOPICS_MAX:
-            if self._forgotten is not None:
-                self.remove(self._forgotten)
-            self._forgotten = next(iter(self.deletions))
-            self._size -= self._forgotten.topics.size
-            self._topics = None
-
-    def count_acknowledged(self) -> None:
-        self.acknowledged += 1
-        self._topics = None
-
-    def remove(self, deletion: _Deletion) -> None:
-        del self.deletions[deletion]
-        self.acknowledged -= deletion.is_acknowledged
-        self._topics = None
-        if deletion is self._forgotten:
-            self._forgotten = None
-        else:
-            self._size -= deletion.topics.size
-
-    @property
-    def topics(self) -> DeletedTopics:
-        """The topics of the acknowledged deletions."""
-        if self._topics is None:
-            parts = [each.topics for each in self.deletions if each.is_acknowledged and each is not self._forgotten]
-            self._topics = DeletedTopics(
-                frozenset().union(*(part.names for part in parts)),
-                frozenset().union(*(part.ids for part in parts)),
-                frozenset().union(*(part.without_id for part in parts)),
-                self._forgotten is None and all(part.is_complete for part in parts),
-            )
-        return self._topics
 
 
 class OldLogs:
@@ -152,15 +56,16 @@ class OldLogs:
         self._cluster = purgatory.cluster
         self._table = table
         self._held_writes: dict[Exchange, HeldWrite] = purgatory.of_kind(HeldWrite)
-        self._unapplied: dict[NodeId, _Unapplied] = {}
-        self._held: dict[ClientConnection, deque[tuple[HeldWrite, _Deletion]]] = {}
+        self._unapplied: dict[NodeId, UnappliedDeletions] = {}
+        self._held: dict[ClientConnection, deque[tuple[HeldWrite, Deletion]]] = {}
         self._probing: dict[NodeId, _Probing] = {}
         # When a CreateTopics for each name last arrived or was answered. Any topic may have been created until
         # `_any_created`.
         self._created: dict[str, Seq] = {}
         self._any_created = NEVER
-        # The latest names in DeleteTopics requests, and the ids that clients have seen for these names.
+        # The latest deleted names for which the response had no id.
         self._deleted_names: OrderedDict[str, None] = OrderedDict()
+        # The names of the latest topics in DeleteTopics requests, by the ids that clients have seen for them.
         self._names: OrderedDict[TopicKey, str] = OrderedDict()
 
     # Produce requests
@@ -172,11 +77,22 @@ class OldLogs:
     def refused(self, node_id: NodeId, keys: Collection[TopicKey]) -> set[TopicKey]:
         """Returns those of the topic names or ids ``keys`` whose records this broker might append to an old log."""
         deleted = self._topics_at(node_id)
-        return {
-            key
-            for key in keys
-            if key in deleted.names or key in deleted.ids or self._names.get(key) in deleted.without_id
-        }
+        return {key for key in keys if key in deleted.keys or self._names.get(key) in deleted.without_id}
+
+    def gives_up(self, connection: ClientConnection, now_ms: float) -> bool:
+        """Returns whether records for a `refused` topic are forwarded anyway, because the sidecar would not notice that
+        the client's broker has caught up.
+
+        That is so if the broker has answered clients for ``wait_timeout_ms`` while it could not be probed, and also
+        after the latest deletion. A paused broker does not qualify. When it resumes, it reads the waiting records
+        before it applies the deletion.
+        """
+        broker = self._cluster.view.brokers.get(connection.node_id)
+        if connection.upstream is None or (broker is not None and broker.up):
+            return False
+        load = connection.upstream.load
+        has_answered_since = load.last_answer_ms > self._topics_at(connection.node_id).answered_ms
+        return has_answered_since and load.answering_ms(now_ms) >= self._purgatory.settings.wait_timeout_ms
 
     def may_be_deleted(self, node_id: NodeId, key: TopicKey) -> bool:
         """Returns whether a topic that is not `refused` might still have an old log at this broker, because the sidecar
@@ -184,11 +100,23 @@ class OldLogs:
         """
         deleted = self._topics_at(node_id)
         if isinstance(key, bytes) and deleted.without_id and deleted.is_complete:
-            name = self._names.get(key) or self._cluster.log.topics.name_of(key)
+            name = self.name_of(key)
             return name is None or name in deleted.without_id
         return not deleted.is_complete
 
-    def probe(self, node_id: NodeId) -> None:
+    def name_of(self, topic_id: bytes) -> str | None:
+        """Returns the name that a client has seen for this topic id, or None if the sidecar remembers none."""
+        return self._names.get(topic_id) or self._cluster.log.topics.name_of(topic_id)
+
+    def records_arrived(self, connection: ClientConnection) -> None:
+        """Handles a Produce request with a `refused` topic. Probes the client's broker, and watches whether the broker
+        is paused.
+        """
+        if connection.upstream is not None:
+            connection.upstream.load.expect_answer(self._purgatory.turn.now_ms + ANSWER_MS)
+        self._probe(connection.node_id)
+
+    def _probe(self, node_id: NodeId) -> None:
         """Probes a broker for a while, so that the refusal ends soon after the broker has caught up."""
         if self.watches(node_id) and not (node_id in self._probing and self._probing[node_id].is_waiting):
             self._probing[node_id] = _Probing(self._purgatory, self, node_id)
@@ -202,8 +130,8 @@ class OldLogs:
             for name in part.topics.keys() & self._deleted_names.keys():
                 _remember(self._names, part.topics[name].topic_id, name)
 
-    def _topics_at(self, node_id: NodeId) -> DeletedTopics:
-        return self._unapplied[node_id].topics if node_id in self._unapplied else DeletedTopics()
+    def _topics_at(self, node_id: NodeId) -> UnappliedDeletions:
+        return self._unapplied.get(node_id) or UnappliedDeletions()
 
     # Writes
 
@@ -212,11 +140,14 @@ class OldLogs:
         if request.api_key == ApiKey.CREATE_TOPICS:
             self._note_created(request.names)
         elif request.api_key == ApiKey.DELETE_TOPICS:
-            # Look up the ids now, because `KnownTopics` forgets a topic as soon as a response reports it as missing.
-            for _, name in islice(request.names.exact, TOPICS_MAX):
-                _remember(self._deleted_names, name[:NAME_CHARS_MAX], None)
-                for topic_id in self._cluster.log.topics.ids_of(name):
-                    _remember(self._names, topic_id, name)
+            # Look up the topics now, because `KnownTopics` forgets a topic as soon as a response reports it as missing.
+            for kind, text in islice(request.names.exact, TOPICS_MAX):
+                if name := self.name_of(bytes.fromhex(text)) if kind is Resource.TOPIC_ID else text:
+                    self._remember_ids(name)
+
+    def _remember_ids(self, name: str) -> None:
+        for topic_id in self._cluster.log.topics.ids_of(name):
+            _remember(self._names, topic_id, name)
 
     def _note_created(self, names: Names) -> None:
         if names.prefixes or len(self._created) + len(names) > _CREATED_MAX:
@@ -225,30 +156,30 @@ class OldLogs:
         else:
             self._created.update((name[:NAME_CHARS_MAX], self._purgatory.turn.seq) for _, name in names.exact)
 
-    def write_answered(self, exchange: Exchange, payload: bytes) -> None:
-        """Records the response to a metadata write. Call this after the `WriteBarrier` has decided whether to hold
-        it.
-        """
-        request = exchange.request
-        if request.api_key == ApiKey.CREATE_TOPICS:
-            self._note_created(request.names)
-            # Another client's deletion may be held for longer than this response.
-            for held in self._held.values():
-                for _, deletion in held:
-                    if not deletion.is_acknowledged and self._may_be_recreated(deletion):
-                        self._acknowledge(deletion)
-        elif request.api_key == ApiKey.DELETE_TOPICS and self._purgatory.settings.write_barrier is not Barrier.NONE:
-            topics = deleted_topics_in(payload, request.api_version)
-            if topics != DeletedTopics():
-                self._add(exchange, _Deletion(topics, exchange.arrived, self._purgatory.turn.now_ms))
+    def creation_answered(self, request: Request) -> None:
+        """Records that a CreateTopics request has been answered."""
+        self._note_created(request.names)
+        # Another client's deletion may be held for longer than this response.
+        for held in self._held.values():
+            for _, deletion in held:
+                if not deletion.is_acknowledged and self._may_be_recreated(deletion):
+                    self._acknowledge(deletion)
 
-    def _add(self, exchange: Exchange, deletion: _Deletion) -> None:
+    def deletion_answered(self, exchange: Exchange, topics: DeletedTopics) -> None:
+        """Records a DeleteTopics response. Call this after the `WriteBarrier` has decided whether to hold it."""
+        if topics != DeletedTopics() and self._purgatory.settings.write_barrier is not Barrier.NONE:
+            for name in topics.without_id:
+                _remember(self._deleted_names, name, None)
+                self._remember_ids(name)
+            self._add(exchange, Deletion(topics, exchange.arrived, self._purgatory.turn.now_ms))
+
+    def _add(self, exchange: Exchange, deletion: Deletion) -> None:
         cluster = self._cluster
         deletion.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE)
         # A broker that is not listed keeps its clients, and may be listed again before it has caught up.
         for node_id in {*cluster.view.brokers, *cluster.members.fenced, *cluster.log.highest_offsets}:
             if not is_bootstrap(node_id):
-                self._unapplied.setdefault(node_id, _Unapplied()).add(deletion)
+                self._unapplied.setdefault(node_id, UnappliedDeletions()).add(deletion)
         if (held := self._held_writes.get(exchange)) is None:
             self._acknowledge(deletion)
         else:
@@ -266,19 +197,19 @@ class OldLogs:
         if not waiting:
             self._held.pop(connection, None)
 
-    def _acknowledge(self, deletion: _Deletion) -> None:
+    def _acknowledge(self, deletion: Deletion) -> None:
         behind = {node_id: each for node_id, each in self._unapplied.items() if deletion in each.deletions}
         newly_watched = {node_id for node_id, unapplied in behind.items() if not unapplied.acknowledged}
         if not deletion.is_acknowledged:
             deletion.is_acknowledged = True
             for unapplied in behind.values():
-                unapplied.count_acknowledged()
+                unapplied.count_acknowledged(deletion)
         for node_id in behind:
             self._forget_applied(node_id, [deletion])
         if (watched := set(filter(self.watches, newly_watched))) and watched & self._table.brokers_with_records():
             self._purgatory.turn.add(WatchUses())
 
-    def _may_be_recreated(self, deletion: _Deletion) -> bool:
+    def _may_be_recreated(self, deletion: Deletion) -> bool:
         """Returns whether a client of this sidecar has possibly created one of the deleted topics again."""
         if not deletion.topics.is_complete:
             return max([self._any_created, *self._created.values()]) > deletion.arrived
@@ -303,11 +234,14 @@ class OldLogs:
         """Forgets the deletions that a broker has applied. If a deletion has only become visible there, the broker is
         probed until it reports a later record.
         """
+        if broker.up != before.up:
+            # For `gives_up`, only the answers since the probe has failed count.
+            self._cluster.loads[broker.node_id].expect_answer(-inf)
         self.review(broker.node_id)
         if broker.visible > before.visible and self.watches(broker.node_id):
             oldest = next(iter(self._unapplied[broker.node_id].deletions))
             if oldest.bound.is_shown_by(broker):
-                self.probe(broker.node_id)
+                self._probe(broker.node_id)
 
     def review(self, node_id: NodeId) -> None:
         """Forgets the deletions that a broker has applied."""
@@ -333,7 +267,7 @@ class OldLogs:
         self._unapplied.clear()
         self._held.clear()
 
-    def _forget_applied(self, node_id: NodeId, deletions: list[_Deletion]) -> None:
+    def _forget_applied(self, node_id: NodeId, deletions: list[Deletion]) -> None:
         unapplied = self._unapplied[node_id]
         broker = self._cluster.view.brokers.get(node_id) or Broker(node_id=node_id)
         for deletion in deletions:
@@ -343,7 +277,7 @@ class OldLogs:
             del self._unapplied[node_id]
             self._probing.pop(node_id, None)
 
-    def _is_over(self, deletion: _Deletion, broker: Broker) -> bool:
+    def _is_over(self, deletion: Deletion, broker: Broker) -> bool:
         """Returns whether the broker no longer appends records to the deleted logs, or the sidecar cannot find that
         out.
         """
@@ -395,22 +329,3 @@ def _remember(latest: OrderedDict[_Key, _Value], key: _Key, value: _Value) -> No
     latest.move_to_end(key)
     if len(latest) > TOPICS_MAX:
         latest.popitem(last=False)
-
-
-def deleted_topics_in(payload: bytes, api_version: int) -> DeletedTopics:
-    """Returns the topics that no longer exist according to a DeleteTopics response."""
-    if len(payload) <= RESPONSE_BYTES_MAX:
-        with suppress(CodecError):
-            start = response_body_offset(payload, ApiKey.DELETE_TOPICS, api_version)
-            results = decode_response(ApiKey.DELETE_TOPICS, api_version, payload, start)["responses"]
-            gone = [
-                (name, each.get("topic_id", b""))
-                for each in results
-                if each["error_code"] in _GONE and len(name := each["name"] or "") <= NAME_CHARS_MAX
-            ]
-            return DeletedTopics(
-                frozenset(name for name, _ in gone if name),
-                frozenset(topic_id for _, topic_id in gone if any(topic_id)),
-                frozenset(name for name, topic_id in gone if name and not any(topic_id)),
-            )
-    return DeletedTopics(is_complete=False)

@@ -399,7 +399,7 @@ class Responses:
         that the client asked for.
         """
         request = exchange.request
-        may_create = request.topics_end > 0 and not exchange.is_repeated
+        may_create = request.topics_end > 0 and not (exchange.is_repeated or exchange.never_creates)
         is_read_only = exchange.is_read_only
         if request.api_key not in READ_HERE:
             return RewrittenResponse(payload)
@@ -437,7 +437,7 @@ class Responses:
             return replace(reading, new_topics=new_topics)
         # If the client has sent its own ConsistencyState, the response may be a rejection. Other clients must not get
         # that response from the cache.
-        if request.kind is Kind.READ and not exchange.is_repeated and request.state is None:
+        if request.kind is Kind.READ and (may_create or not request.topics_end) and request.state is None:
             self.cache.keep(ports, request, payload, reading.payload, complete=may_create and not is_missing)
         return reading
 

@@ -23,6 +23,7 @@ class TopicLogs:
         stuck: the brokers that get no metadata.
         applying: the brokers that publish their next image, but hang before they apply it.
         has_no_ops: the controller appends a record every 500 ms.
+        creates_automatically: a Metadata request can create a missing topic.
         deletion_error: if not 0, DeleteTopics fails with this code and deletes nothing.
     """
 
@@ -30,6 +31,7 @@ class TopicLogs:
         self.ids, self.records = {}, {}
         self.stuck, self.applying = set(), set()
         self.has_no_ops = True
+        self.creates_automatically = False
         self.deletion_error = 0
         self._cluster = sidecar.cluster
         self._images = {node_id: {} for node_id in sidecar.brokers}
@@ -89,13 +91,17 @@ class TopicLogs:
 
     def _delete(self, request):
         by_id = {topic_id: name for name, topic_id in self.ids.items()}
-        names = request.body.get("topic_names") or [t["name"] or by_id[t["topic_id"]] for t in request.body["topics"]]
+        topics = request.body.get("topics", ())
+        unknown = [topic for topic in topics if not topic["name"] and topic["topic_id"] not in by_id]
+        names = request.body.get("topic_names") or list(
+            filter(None, (t["name"] or by_id.get(t["topic_id"]) for t in topics))
+        )
         if self.deletion_error:
             return {"responses": [{"name": name, "error_code": self.deletion_error} for name in names]}
         missing = {"error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
         results = [{"name": n} | ({"topic_id": self.ids.pop(n)} if n in self.ids else missing) for n in names]
         self._commit()
-        return {"responses": results}
+        return {"responses": results + [topic | {"error_code": ErrorCode.UNKNOWN_TOPIC_ID} for topic in unknown]}
 
     def _metadata(self, node_id, request):
         image = self._images[node_id]
@@ -106,6 +112,9 @@ class TopicLogs:
             {"name": name} | ({"topic_id": image[name], "partitions": partitions} if name in image else missing)
             for name in (image if asked is None else [topic["name"] for topic in asked])
         ]
+        if self.creates_automatically and request.body.get("allow_auto_topic_creation", True):
+            for name in {topic["name"] for topic in topics} - image.keys() - self.ids.keys():
+                self.add(name)
         return self._cluster.metadata() | {"topics": topics}
 
     def _list_offsets(self, node_id, request):
@@ -130,6 +139,13 @@ class TopicLogs:
             results = [{"index": partition["index"], "error_code": error} for partition in partitions]
             responses.append({**topic, "partition_responses": results})
         return {"responses": responses, "throttle_time_ms": 7} if request.body["acks"] else None
+
+
+def api_versions(software):
+    """Returns the ApiVersions request of a library, which is given by its name or by the request's version."""
+    if isinstance(software, int):
+        return request(ApiKey.API_VERSIONS, software, 1, {})
+    return request(ApiKey.API_VERSIONS, 3, 1, {"client_software_name": software, "client_software_version": "1"})
 
 
 def delete(*names, version=6):

@@ -1,6 +1,8 @@
 """No record that a client of the sidecar sends is acknowledged into the log of a deleted topic."""
 
+import asyncio
 from contextlib import asynccontextmanager
+from functools import partial
 from unittest.mock import patch
 
 import pytest
@@ -10,7 +12,7 @@ from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import delay, logged, wait
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import simulated
-from tests.unit.sidecar.net.topic_logs import LEADER, TopicLogs, create, delete, errors, produce
+from tests.unit.sidecar.net.topic_logs import LEADER, TopicLogs, api_versions, create, delete, errors, produce
 from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -47,6 +49,35 @@ class Scene:
             assert elapsed_s() < end_s, "the records are still refused"
             await wait(RETRY_S)
         assert self.topics.stored("orders") == [b"retried"]
+
+    async def break_probe(self):
+        """Resets the leader's probe connection, while the leader's `max.connections.per.ip` admits no other."""
+        leader = self.sidecar.brokers[LEADER]
+        leader.connections_max = 0
+        await self.send("payments")
+        kept = leader.asked_for(ApiKey.PRODUCE)[-1].connection
+        for number in leader._writers.keys() - {kept}:
+            leader.hang_up(number)
+        await wait(0.1)
+
+    async def keep_sending(self, topic, duration_s, pause_s=RETRY_S):
+        """Returns the different results of the Produce requests in this time."""
+        end_s, results = elapsed_s() + duration_s, set()
+        while elapsed_s() < end_s:
+            results |= set((await self.send(topic))[topic])
+            await wait(pause_s)
+        return list(results)
+
+    def pause(self):
+        """Makes the leader handle no request until the returned event is set."""
+        leader, resumed = self.sidecar.brokers[LEADER], asyncio.Event()
+
+        async def handle_later(handle, request):
+            await resumed.wait()
+            return handle(request)
+
+        leader.handlers |= {key: partial(handle_later, handle) for key, handle in leader.handlers.items()}
+        return resumed
 
     async def count_inspected(self):
         """Returns how many of five Produce requests the relay does not forward by itself."""
@@ -110,6 +141,43 @@ async def test_other_topics_of_the_request_are_forwarded_at_once(network, versio
         assert response["throttle_time_ms"] == 7
         assert (scene.topics.stored("payments"), scene.topics.records[scene.old_id]) == (2 * [b"record"], [])
         assert any("broker 2 is not known to have applied the deletion" in text for _, text in logged(caplog))
+
+
+@pytest.mark.parametrize("software", ["apache-kafka-java", "librdkafka", "confluent-kafka-python", "kafka-python", 0])
+@in_simulated_time
+async def test_a_library_that_retries_each_partition_gets_a_partial_refusal(network, software):
+    async with running(network) as scene:
+        await scene.recreate()
+        scene.producer = await scene.sidecar.connect(LEADER, first=api_versions(software))
+        assert await scene.send("orders", "payments") == {"orders": REFUSED, "payments": ACCEPTED}
+
+
+@pytest.mark.parametrize("sent", [[], [2], ["@platformatic/kafka"], [0, "unknown"], ["apache-kafka-java", 2]], ids=str)
+@in_simulated_time
+async def test_any_other_client_gets_the_whole_request_refused(network, sent):
+    async with running(network) as scene:
+        await scene.recreate()
+        scene.producer = await scene.sidecar.connect(LEADER, first=None)
+        for software in sent:
+            await scene.producer.ask(api_versions(software))
+        for _ in range(3):
+            assert await scene.send("orders", "payments", records=b"mixed") == {"orders": REFUSED, "payments": REFUSED}
+            await wait(RETRY_S)
+        assert await scene.send("payments", records=b"next") == {"payments": ACCEPTED}
+        assert (scene.topics.stored("payments"), scene.unproven) == ([b"next"], 0)
+
+
+@in_simulated_time
+async def test_a_pipelined_request_does_not_overtake_the_other_topic_of_a_whole_refusal(network):
+    async with running(network) as scene:
+        await scene.recreate()
+        producer = await scene.sidecar.connect(LEADER, first=None)
+        await producer.send(produce("orders", "payments") + produce("payments") + produce("other"))
+        assert list(map(errors_in, producer.responses)) == [
+            {"orders": REFUSED, "payments": REFUSED},
+            {"payments": REFUSED},
+            {"other": [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]},
+        ]
 
 
 @in_simulated_time
@@ -373,6 +441,65 @@ async def test_after_lost_connections_the_brokers_offset_decides(network, has_ca
             assert await scene.send("orders") == {"orders": REFUSED}
 
 
+@pytest.mark.parametrize("pause_s", [RETRY_S, 5])
+@in_simulated_time
+async def test_a_broker_that_answers_clients_but_cannot_be_probed_gets_the_records(network, pause_s, caplog):
+    async with running(network) as scene:
+        await scene.break_probe()
+        await scene.recreate(stuck=False)
+        assert await scene.keep_sending("orders", 2.9, pause_s) == REFUSED
+        await scene.retry_until_accepted(within_s=0.4)
+        assert scene.unproven == 1
+        assert any("the sidecar cannot probe it" in text for _, text in logged(caplog))
+
+
+@in_simulated_time
+async def test_answers_to_any_request_count_while_the_broker_cannot_be_probed(network):
+    async with running(network) as scene:
+        await scene.break_probe()
+        assert await scene.keep_sending("payments", 3.2) == ACCEPTED
+        for _ in range(2):
+            await scene.recreate(stuck=False)
+            await wait(RETRY_S)
+            await scene.send("payments")
+            await scene.retry_until_accepted(within_s=0)
+
+
+@pytest.mark.ci
+@in_simulated_time
+async def test_a_successful_probe_resumes_the_refusal_and_restarts_the_count(network):
+    async with running(network) as scene:
+        await scene.recreate()
+        for _ in range(2):
+            assert await scene.keep_sending("orders", 4) == REFUSED
+            await scene.break_probe()
+            assert await scene.keep_sending("orders", 2.9) == REFUSED
+            await scene.keep_sending("orders", 0.4)
+            assert await scene.send("orders") == {"orders": ACCEPTED}
+            scene.sidecar.brokers[LEADER].connections_max = None
+            await wait(15)
+
+
+@pytest.mark.parametrize("answers_s", [None, 0.5, 4], ids=["working probe", "few answers", "answers for long"])
+@in_simulated_time
+async def test_a_paused_broker_is_refused_until_it_has_applied_the_deletion(network, answers_s):
+    async with running(network) as scene:
+        if answers_s is not None:
+            await scene.break_probe()
+        await scene.keep_sending("payments", answers_s or 4)
+        resumed = scene.pause()
+        await scene.recreate()
+        scene.producer.responses.clear()
+        for _ in range(4):
+            await scene.producer.send(produce("orders"))
+            await wait(2)
+        resumed.set()
+        await wait(RETRY_S)
+        assert list(map(errors_in, scene.producer.responses)) == 4 * [{"orders": REFUSED}]
+        assert await scene.keep_sending("orders", 2.5) == REFUSED
+        assert (scene.topics.records[scene.old_id], scene.unproven) == ([], 0)
+
+
 @in_simulated_time
 async def test_the_refusal_ends_although_the_log_gets_no_later_record(network):
     async with running(network) as scene:
@@ -472,6 +599,52 @@ async def test_beyond_ten_thousand_topics_the_oldest_are_forgotten_and_counted(n
         await wait(3)
         await scene.retry_until_accepted(within_s=0)
         assert scene.unproven == 1
+
+
+@pytest.mark.ci
+@in_simulated_time
+async def test_random_topic_ids_push_no_deletion_out_of_the_table(network):
+    async with running(network) as scene:
+        await scene.recreate()
+        for first in range(1000, 13_000, 3000):
+            await scene.admin.ask(delete(*(number.to_bytes(16) for number in range(first, first + 3000))))
+        assert (await scene.send("orders", "payments"), scene.unproven) == (
+            {"orders": REFUSED, "payments": ACCEPTED},
+            0,
+        )
+
+
+@in_simulated_time
+async def test_a_known_id_that_somebody_else_has_just_deleted_is_refused(network):
+    async with running(network) as scene:
+        await scene.admin.ask(DESCRIBE_ORDERS)
+        scene.topics.stuck.add(LEADER)
+        del scene.topics.ids["orders"]
+        await scene.admin.ask(delete(scene.old_id))
+        assert await scene.send(scene.old_id) == {scene.old_id: REFUSED}
+        assert await scene.send("orders") == {"orders": REFUSED}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("is_complete", [False, True], ids=["unfinished requests", "the broker does not read"])
+@in_simulated_time
+async def test_the_buffered_requests_of_all_clients_share_a_budget(network, monkeypatch, is_complete):
+    monkeypatch.setattr(fake_broker, "FRAME_BYTES_MAX", 1 << 23)
+    async with running(network) as scene:
+        await scene.recreate()
+        large = produce("payments", records=bytes(4_000_000))
+        producers = [await scene.sidecar.connect(LEADER) for _ in range(12)]
+        for producer in producers:
+            if is_complete:
+                producer.upstream.stall()
+            await producer.send(large if is_complete else large[:-1])
+            await wait(0.01)
+        assert sum(producer.accepted().relay.client.kept_bytes for producer in producers) < 33 << 20
+        assert scene.unproven == 4
+        assert await scene.send("orders") == {"orders": REFUSED}
+        producers[0].upstream.transmit() if is_complete else producers[0].close()
+        await wait(RETRY_S)
+        assert (await scene.send("orders", records=bytes(4_000_000)), scene.unproven) == ({"orders": REFUSED}, 4)
 
 
 @pytest.mark.ci

@@ -62,8 +62,20 @@ async def test_others_see_their_connection_close() -> None:
         (3, {"client_software_name": "not-kgo", "client_software_version": "1"}, Software.OTHER),
         (3, None, Software.OTHER),
         (2, {}, Software.UNNAMED),
+        (0, {}, Software.AIOKAFKA),
+        (3, {"client_software_name": "librdkafka", "client_software_version": "1"}, Software.LIBRDKAFKA),
+        (3, {"client_software_name": "version 0", "client_software_version": "1"}, Software.OTHER),
     ],
-    ids=["franz-go", "sarama", "another", "cut off", "before KIP-511"],
+    ids=[
+        "franz-go",
+        "sarama",
+        "another",
+        "cut off",
+        "before KIP-511",
+        "aiokafka",
+        "librdkafka",
+        "a value that is no name",
+    ],
 )
 def test_the_name_is_read(version: int, body: dict[str, str] | None, found: Software) -> None:
     header = RequestHeader(api_key=ApiKey.API_VERSIONS, api_version=version, correlation_id=1, client_id="app")
