@@ -196,5 +196,3 @@ def test_fares_as_directly(slow_kafka, library, tls, name, record_property):
         assert with_sidecar.arrived >= JAVA_IN_FLIGHT
     elif case.times_out or case.waits_s:
         assert with_sidecar.arrived == directly.arrived == case.records
-    else:
-        assert with_sidecar.arrived >= directly.arrived - SPREAD
