@@ -106,7 +106,8 @@ def modes_of(job, args):
 def measure(version, args):
     """Prints a row for each run; returns whether all were complete and without errors."""
     is_faultless = True
-    with KafkaCluster(version=version, controllers=CONTROLLERS[version]) as cluster:
+    overrides = {"metadata.max.idle.interval.ms": args.idle_ms}
+    with KafkaCluster(version=version, controllers=CONTROLLERS[version], overrides=overrides) as cluster:
         refuse_describe_quorum(cluster)
         one_at_a_time(
             cluster, cluster.sasl_bootstrap, [f"warm-up-{n}" for n in range(min(WARM_UP_TOPICS, *args.sizes))]
@@ -136,6 +137,7 @@ def main(arguments=None):
     parser.add_argument("--passes", type=int, help="of a job that repeats calls; by default each has its own number")
     modes = [mode for mode in (DIRECT, *SIDECARS) if mode != BASELINE]
     parser.add_argument("--modes", nargs="+", choices=modes, help="by default each job has its own")
+    parser.add_argument("--idle-ms", type=int, default=500, help="the cluster's metadata.max.idle.interval.ms")
     parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="of another version, run with its defaults")
     args = parser.parse_args(arguments)
     say("| Kafka | job | topics or passes | mode | seconds | more than direct | ratio | errors | not made |")
