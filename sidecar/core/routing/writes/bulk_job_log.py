@@ -1,4 +1,4 @@
-"""Counts the bulk jobs, and logs once for each job how it could be faster, and what protection that gives up.
+"""Counts the bulk jobs, and logs once for each job how it could be faster, or what protection it has lost.
 
 This module decides nothing about the job's writes.
 """
@@ -16,14 +16,15 @@ _FEWER_REQUESTS: Final = (
 _WITH_HEAD: Final = (
     "It is also faster if the sidecar can read the head of the metadata log; run `tidegate lag` to see why it cannot"
 )
-_WITH_ON_USE: Final = (
-    "It is also faster with consistency.write_barrier: on_use (--write-barrier on_use), but clients that bypass the "
-    "sidecar may then miss a change"
+_WITH_IDLE_INTERVAL: Final = (
+    "If no broker is late, it is also faster with metadata.max.idle.interval.ms=50 on the controllers"
+)
+_WITH_WAIT: Final = (
+    "If the job's steps do not depend on each other, run it without a sidecar, and then run `tidegate wait`"
 )
 _JAVA_QUEUE: Final = (
-    "Java's admin client may have queued calls that would time out, so its next writes are acknowledged at once. A "
-    "request through this sidecar that depends on one of them waits instead, but clients that bypass the sidecar may "
-    "miss a change"
+    "Java's admin client may have queued calls that would time out, so its next writes are acknowledged at once. "
+    "Clients that bypass the sidecar, and producers and consumers that are already running, may miss a change"
 )
 
 
@@ -47,22 +48,26 @@ class BulkJobLog:
 
         Args:
             has_queue: the result of `JavaQueues.has_queue`.
-            has_pending_writes: the cluster supports pending writes, which ``on_use`` needs.
+            has_pending_writes: the cluster supports pending writes. It then reports the head of the metadata log, which
+                `tidegate wait` needs.
         """
         if job.is_reported:
             return
         job.is_reported = True
         self.count += 1
-        if barrier in (Barrier.AUTO, Barrier.ON_USE) and not has_pending_writes:
-            advice = f"{_FEWER_REQUESTS}. {_WITH_HEAD}"
-        elif barrier is Barrier.AUTO:
-            advice = _JAVA_QUEUE if has_queue else f"{_FEWER_REQUESTS}. {_WITH_ON_USE}"
-            advice += (
+        if not has_pending_writes:
+            needs_head = barrier in (Barrier.AUTO, Barrier.ON_USE)
+            advice = f"{_FEWER_REQUESTS}. {_WITH_HEAD}" if needs_head else _FEWER_REQUESTS
+        elif barrier is not Barrier.AUTO:
+            # The operator has chosen this barrier, so suggest nothing that gives up its protection.
+            advice = f"{_FEWER_REQUESTS}. {_WITH_IDLE_INTERVAL}"
+        elif has_queue:
+            ending = (
                 " while the command runs" if self.wraps_command else ". For them, run `tidegate wait` after the job"
             )
+            advice = _JAVA_QUEUE + ending
         else:
-            # The operator may have chosen this barrier for clients that bypass the sidecar, so suggest no other.
-            advice = _FEWER_REQUESTS
+            advice = f"{_FEWER_REQUESTS}. {_WITH_IDLE_INTERVAL}. {_WITH_WAIT}"
         waited_s = max(job.waited_ms, job.countdown.waited_ms) / 1000
         text = f"consecutive metadata writes of client {client_id!r} have waited {waited_s:.0f} s for brokers. {advice}"
         # A sidecar started by a client factory logs nothing below a warning.

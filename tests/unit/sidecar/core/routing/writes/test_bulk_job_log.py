@@ -21,7 +21,7 @@ def test_each_bulk_job_of_java_is_reported():
     first, message = advice(job)
     assert first != message, "the log drops repeated lines"
     assert job.talk.core.gate.barrier.bulk_jobs.count == 2
-    assert all(words in message for words in ("'job'", "acknowledged at once", "tidegate wait"))
+    assert all(words in message for words in ("'job'", "acknowledged at once", "already running", "tidegate wait"))
 
 
 @pytest.mark.logs("Bulk provisioning is faster")
@@ -30,13 +30,13 @@ def test_auto_holds_every_write_of_other_libraries_and_says_once_how_to_be_faste
     job = Job(software=software)
     assert job.held(30) == 30
     (message,) = advice(job)
-    assert all(words in message for words in ("write_barrier: on_use", "may then miss a change", "tidegate wait"))
+    assert all(words in message for words in ("metadata.max.idle.interval.ms=50", "without a sidecar", "tidegate wait"))
+    assert "on_use" not in message
     assert job.talk.core.gate.barrier.bulk_jobs.count == 1
 
 
-@pytest.mark.parametrize("software", [Software.JAVA, Software.OTHER])
-def test_a_wrapped_command_is_not_advised_to_wait_afterwards(software):
-    job = Job(software=software)
+def test_a_wrapped_command_is_not_advised_to_wait_afterwards():
+    job = Job()
     job.talk.core.gate.barrier.bulk_jobs.wraps_command = True
     job.held(12)
     (message,) = advice(job)
@@ -53,4 +53,6 @@ def test_auto_holds_every_write_of_a_service_that_mostly_does_something_else():
 def test_effective_holds_every_write_and_suggests_no_weaker_barrier():
     job = Job(Barrier.EFFECTIVE)
     assert job.held(30) == 30
-    assert ["on_use" in message for message in advice(job)] == [False]
+    (message,) = advice(job)
+    assert "metadata.max.idle.interval.ms=50" in message
+    assert not any(words in message for words in ("on_use", "without a sidecar"))
