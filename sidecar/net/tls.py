@@ -25,6 +25,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, cast, final
 
+SELF_SIGNED: Final = 18
+"""OpenSSL's `verify_code` for an untrusted certificate whose subject is also its issuer."""
 SHUTDOWN_TIMEOUT_S: Final = 2.0
 """How long `TlsTransport.close` waits for the peer to read the remaining data and to close its side."""
 _UNSENT_BYTES_MAX: Final = 524_288

@@ -86,6 +86,18 @@ class Authority:
         both.write_text(key.read_text() + cert.read_text())
         return Identity(cert_file=cert, key_file=key, both_file=both)
 
+    def sign_namesake(self) -> Identity:
+        """Signs a certificate with the CA's own subject and without key identifiers, as `openssl x509 -req` can."""
+        cert, key, both = (self._folder / f"namesake.{end}" for end in ("pem", "key", "both"))
+        now = datetime.now(UTC)
+        builder = x509.CertificateBuilder(
+            self._name, self._name, _new_key(key).public_key(), x509.random_serial_number(), now, now + _VALID
+        )
+        names = x509.SubjectAlternativeName([x509.IPAddress(ip_address(LOOPBACK)), x509.DNSName("localhost")])
+        self._write(builder.add_extension(names, critical=False), cert)
+        both.write_text(key.read_text() + cert.read_text())
+        return Identity(cert_file=cert, key_file=key, both_file=both)
+
     def revoke(self, *identities: Identity) -> Path:
         """Returns a file with the revocation list of these certificates."""
         database, settings, crl_file = (self._folder / name for name in ("database", "ca.cnf", "revoked.pem"))

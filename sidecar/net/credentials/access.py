@@ -24,7 +24,7 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.net.credentials.sasl import Credentials, Login
 from tidegate.sidecar.net.credentials.secret_file import SecretFile
-from tidegate.sidecar.net.tls import open_tls
+from tidegate.sidecar.net.tls import SELF_SIGNED, open_tls
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.credentials.kerberos import Kerberos
@@ -370,7 +370,8 @@ def explain_tls(error: ssl.SSLError, host: str, advice: Advice) -> str:
         }
         if remedy := remedies.get(error.verify_code):
             return f"the certificate is not accepted: {what}; {remedy}"
-        return f"the certificate is not trusted: {what}; {advice.trust_authority()}"
+        remedy = advice.trust_self_signed() if error.verify_code == SELF_SIGNED else advice.trust_authority()
+        return f"the certificate is not trusted: {what}; {remedy}"
     reason = (error.reason or "").upper()
     if "CERTIFICATE_EXPIRED" in reason:
         return f"the client certificate has expired ({reason}); renew it, and {advice.check_certificate()}"

@@ -20,6 +20,7 @@ from tidegate.config.tls import client_context
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.credentials.jwt import json_object
 from tidegate.sidecar.net.credentials.token_renewal import NoToken
+from tidegate.sidecar.net.tls import SELF_SIGNED
 
 _OAUTH_ERROR: Final = re.compile(r"(invalid|unauthorized|unsupported|access|server|temporarily)_[a-z_]{1,20}")
 _NOT_RETRIED: Final = frozenset({*range(300, 408), *range(409, 416), 501, 505})
@@ -165,4 +166,6 @@ def request_token(sasl: Sasl, advice: Advice = OF_CONFIG_FILE, *, encodes: bool 
 
 
 def _remedy(error: ssl.SSLCertVerificationError, advice: Advice) -> str:
+    if error.verify_code == SELF_SIGNED:
+        return advice.trust_self_signed(is_issuer=True)
     return advice.use_name_of_issuer() if "mismatch" in (error.verify_message or "") else advice.trust_issuer()

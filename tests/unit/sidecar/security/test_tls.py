@@ -261,6 +261,22 @@ async def refusal(port: int, tls: ClientTls | None) -> str:
     return str(caught.value)
 
 
+async def test_advice_for_a_certificate_with_the_subject_of_its_ca_works(authority: Authority) -> None:
+    namesake = authority.sign_namesake()
+    async with brokers(server_context(_files(namesake), "none")) as (cluster, _):
+        port = cluster.brokers[1].address.port
+        message = await refusal(port, ClientTls(context=trusting(authority), server_hostname="127.0.0.1"))
+        assert "add this certificate itself" in message
+        assert message.endswith("to cluster.security.ssl.ca_file")
+        both = namesake.cert_file.with_name("trusted.pem")
+        both.write_text(authority.ca_file.read_text() + namesake.cert_file.read_text())
+        tls = ClientTls(context=client_context(Ssl(ca_file=both)), server_hostname="127.0.0.1")
+        connection = await connect(
+            "127.0.0.1", port, tls=tls, credentials=None, timeout_ms=TIMEOUT_MS, frame_bytes_max=1 << 20
+        )
+        connection.close()
+
+
 @pytest.mark.row("5.6")
 async def test_tls_errors_of_a_broker_are_explained(authority: Authority, own: Identity) -> None:
     tls = ClientTls(context=trusting(authority), server_hostname="127.0.0.1")

@@ -174,8 +174,8 @@ def test_the_resolved_address_is_that_of_the_peer(peer, address):
     [
         (
             ssl.SSLCertVerificationError,
-            "self-signed",
-            "the certificate is not trusted: self-signed; add the certificate of its CA to",
+            "no local issuer",
+            "the certificate is not trusted: no local issuer; add the certificate of its CA to",
         ),
         (ssl.SSLCertVerificationError, None, "the certificate is not trusted: not valid; "),
         (ssl.SSLError, "TLSV13_ALERT_CERTIFICATE_REQUIRED", "the broker rejected the client certificate (TLSV13_"),
@@ -189,7 +189,7 @@ def test_the_resolved_address_is_that_of_the_peer(peer, address):
 )
 def test_a_failure_of_tls_is_explained(kind, said, explanation):
     error = kind()
-    error.verify_code = 18
+    error.verify_code = 20
     error.reason = error.verify_message = said
     assert explain_tls(error, "host", OF_CONFIG_FILE).startswith(explanation)
 

@@ -190,6 +190,15 @@ def test_failures_of_an_endpoint_are_named_without_secrets():
         token_source(at(issuer))()
 
 
+def test_advice_for_an_endpoint_with_the_subject_of_its_ca_works(tmp_path):
+    authority = Authority(tmp_path)
+    namesake = authority.sign_namesake()
+    with Issuer(server_context(Ssl(cert_file=namesake.both_file), "none")) as issuer:
+        with pytest.raises(NoToken, match=r"add this certificate itself.*token_endpoint_ca_file"):
+            token_source(at(issuer, token_endpoint_ca_file=authority.ca_file))()
+        assert token_source(at(issuer, token_endpoint_ca_file=namesake.cert_file))().expires_s > time.time()
+
+
 def test_the_secret_goes_only_to_a_trusted_endpoint(tmp_path):
     authority = Authority(tmp_path)
     with Issuer(server_context(Ssl(cert_file=authority.sign("issuer").both_file), "none")) as issuer:
