@@ -238,7 +238,7 @@ def _refresh(admin: SidecarAdmin) -> None:
 
 def _get(admin: SidecarAdmin, part: str, query: str = "") -> Any:
     _, document = admin.request(f"/{part}{query}")
-    wanted = dict if part in ("head", "readyz") else list
+    wanted = dict if part in ("head", "readyz", "config") else list
     if not isinstance(document, wanted) or (isinstance(document, dict) and "error" in document):
         raise admin.not_a_sidecar_error()
     return document
@@ -281,10 +281,14 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX, readiness: Row | None =
         brokers.sort(key=_urgency, reverse=True)
     held = _shown(admin, "held")
     meaning = _GUARANTEES.get(str(readiness.get("guarantee")))
+    consistency = _shown(admin, "config").get("consistency", {})
+    level, barrier = consistency.get("level"), consistency.get("write_barrier")
     return Group(
+        *([Text(_UNPROTECTED, style="bold yellow")] if level == "eventual" else []),
         *_warnings(brokers),
         Text(_readiness(readiness)),
         *([Text(meaning)] if meaning else []),
+        Text(f"The consistency level is {level}, and the write barrier is {barrier}."),
         *_down(brokers, readiness.get("reasons", [])),
         Text(_head(head)),
         Text(f"Sessions (groups of clients that see each other's writes): {len(sessions)}"),
@@ -293,6 +297,7 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX, readiness: Row | None =
         _table("Requests waiting in the sidecar", held, _held_columns(held, sessions), "none", rows_max),
         *_explained_reasons(held[:rows_max]),
         *_delays(brokers),
+        *_unmeasured(brokers),
         *_response_times(brokers, rows_max),
         _recent(_shown(admin, "recent")),
     )
@@ -303,6 +308,7 @@ _GUARANTEES: Final = {
     "degraded": "The sidecar can check the brokers only in part, so some metadata reads may be stale.",
     "none": "The sidecar cannot check the brokers' metadata offsets, so metadata reads may be stale.",
 }
+_UNPROTECTED: Final = "Metadata reads are not protected at the consistency level eventual, so they may be stale."
 _RELATIVE: Final = "Each lag is relative to the most advanced broker, so it omits any lag that all brokers share."
 _BROKER_COLUMNS: Final = {
     "node_id": "id",
@@ -440,9 +446,20 @@ def _delays(brokers: Sequence[Row]) -> list[Text]:
     The delays are not in the table of brokers, because that table must fit into 80 columns.
     """
     known = sorted((row for row in brokers if row.get("delay_ms") is not None), key=lambda row: -row["delay_ms"])
-    delays = ", ".join(f"{row['delay_ms']} ms at broker {row.get('node_id')}" for row in known[:NAMED_MAX])
+    delays = ", ".join(f"at least {row['delay_ms']} ms at broker {row.get('node_id')}" for row in known[:NAMED_MAX])
     title = "Typical delay of a metadata change, compared with the fastest broker"
     return [Text(f"\n{title}: {delays}{_more(len(known))}")] if known else []
+
+
+def _unmeasured(brokers: Sequence[Row]) -> list[Text]:
+    """Returns a line that names the brokers whose delay is not measured yet, because a lag of 0 does not show that they
+    are prompt. The only broker of a cluster has no delay.
+    """
+    up = [row for row in brokers if row.get("state") == "up" and row.get("lag_records") is not None]
+    node_ids = [row.get("node_id") for row in up if row.get("delay_ms") is None]
+    named = f"broker{'s' * (len(node_ids) > 1)} {_cell(node_ids)}"
+    line = f"\nThe delay of {named} is not measured yet. To find a late broker now, run `tidegate lag`."
+    return [Text(line)] if node_ids and len(brokers) > 1 else []
 
 
 def _response_times(brokers: Sequence[Row], named_max: int) -> list[Text]:
@@ -509,14 +526,14 @@ def _recent(rows: Sequence[Row]) -> Group | Text:
         return Text("\nRecent metadata reads and writes: none")
     lines = Table.grid(padding=(0, 1, 0, 0))
     # Similar requests share one line, as on the status page. Otherwise repeated reads after one change would fill the
-    # list.
+    # list. The count is a lower bound, because `/recent` has only the latest requests.
     alike: dict[tuple[Any, ...], list[Row]] = {}
     for row in rows:
         outcome = "answered" if row.get("decision") in ("forward", "route") else row.get("decision")
         key = row.get("api"), row.get("client_id"), row.get("requires"), row.get("why"), outcome
         alike.setdefault(key, []).append(row)
     for first, *others in list(alike.values())[:RECENT_MAX]:
-        more = f"; {len(others)} similar request{'s' * (len(others) > 1)}" if others else ""
+        more = f"; at least {len(others)} similar request{'s' * (len(others) > 1)}" if others else ""
         lines.add_row(Text("-"), Text(f"{first.get('text')}{more}", overflow="fold"))
     return Group(Text("\nRecent metadata reads and writes", style="bold"), lines)
 

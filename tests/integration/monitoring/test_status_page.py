@@ -29,6 +29,7 @@ pytestmark = pytest.mark.slow
 STATE = "document.getElementById('state').textContent"
 TEXT = "document.getElementById('main').innerText"
 TONE = "document.getElementById('state').dataset.tone"
+ROWS = "[...document.querySelectorAll('#brokers em')].map((cell) => cell.textContent)"
 NOTICE = "document.getElementById('notice').innerText"
 SUMMARY = "document.getElementById('summary').innerText"
 AWAY = "net::ERR_"
@@ -58,6 +59,8 @@ READING_ORDER = r"""((id, ...words) => {
   return lefts.sort(([one], [other]) => one - other).map(([, word]) => word);
 })"""
 """Takes an element's id and some patterns, and returns the matches in that element from left to right."""
+WRITES_MAX = 60
+"""Three writes are enough to measure a delay, unless the machine pauses."""
 HEBREW = "\u05e9\u05dc\u05d5\u05dd"
 
 
@@ -157,6 +160,64 @@ async def test_late_and_dead_broker_of_real_kafka(kafka):
             assert browser.errors == []
 
 
+async def check_that_the_late_broker_is_never_up_to_date(bootstrap, create):
+    """The last of three brokers is 300 ms late. The cluster is quiet at first, and `create` then creates topics."""
+    async with Browser.start() as browser:
+        config = settings(cluster={"bootstrap_servers": bootstrap.split(",")})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.evaluate(f"""window.shown = [];
+              new MutationObserver(() => shown.push({ROWS})).observe(at("brokers"), {{ childList: true }})""")
+            await browser.until("shown.length >= 10")
+            # The late broker may lack a record whenever the page asks, and then only the other rows say this.
+            assert "delay not measured yet" in await browser.evaluate("shown.flat()")
+            for number in range(WRITES_MAX):
+                await asyncio.to_thread(create, Address(sidecar.bootstrap.host, sidecar.first_port), number)
+                first, _, late = await browser.evaluate(ROWS)
+                if first == "up to date" and late.endswith("later than the fastest broker"):
+                    break
+            else:
+                pytest.fail(f"the delays were not measured: {first}, {late}")
+            assert "up to date" not in await browser.evaluate("shown.map((rows) => rows[2])")
+            assert browser.errors == []
+
+
+async def test_a_slightly_late_broker_of_a_quiet_cluster():
+    async with Backend(embedded()) as backend:
+        backend.broker(3).replay_delay_ms = 300
+        await check_that_the_late_broker_is_never_up_to_date(
+            backend.bootstrap_servers, lambda address, number: raw_topics.create(address, f"topic-{number}", [1])
+        )
+
+
+@pytest.mark.kafka
+async def test_a_slightly_late_broker_of_quiet_real_kafka(kafka, topic_name):
+    kafka.lag(300)
+    await check_that_the_late_broker_is_never_up_to_date(
+        kafka.bootstrap, lambda address, number: raw_topics.create(address, f"{topic_name}-{number}", [1])
+    )
+
+
+async def test_the_settings_are_shown_and_eventual_is_not_green():
+    async with FakeCluster(1) as cluster, Browser.start() as browser:
+        for level, barrier, state in (
+            ("eventual", "none", ["Reads not protected", "warn"]),
+            ("session", "auto", ["Guarantee full", "good"]),
+        ):
+            config = settings(cluster.brokers[1].address, consistency={"level": level})
+            async with running(config) as sidecar:
+                await sidecar.ready()
+                await browser.open(f"http://{config.admin.bind}/")
+                await browser.until(f"{TEXT}.includes('guarantee is full') && {STATE} !== 'Checking'")
+                assert await browser.evaluate(f"[{STATE}, {TONE}]") == state
+                assert f"level is {level}, and the write barrier is {barrier}." in await browser.evaluate(TEXT)
+                assert ("reads are not protected" in await browser.evaluate(NOTICE)) == (level == "eventual")
+                assert ("had to be routed" in await browser.evaluate(SUMMARY)) == (level == "session")
+                await browser.until(f"{ROWS}.join() === 'up to date'")
+        assert [error for error in browser.errors if AWAY not in error] == []
+
+
 async def test_a_dead_broker_keeps_its_notice_when_it_is_fenced():
     async with FakeCluster(2) as cluster, Browser.start() as browser:
         config = settings(cluster.brokers[1].address)
@@ -236,7 +297,7 @@ async def test_a_broker_that_is_always_late_is_not_up_to_date() -> None:
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(rf"/up to date[^]*at least \d{{3}}\sms late/.test({TEXT})")
+            await browser.until(rf"/(up to date|not measured yet)[^]*at least \d{{3}}\sms late/.test({TEXT})")
             bars = "[...document.querySelectorAll('.history i')].filter((bar) => bar.offsetHeight)"
             assert await browser.evaluate(f"{bars}.map((bar) => bar.dataset.tone).at(-1)") == "warn"
             assert browser.errors == []
@@ -319,6 +380,7 @@ async def test_given_up_broker_and_recovery():
             await browser.until(f"{TEXT}.includes('4 writes returned before')")
             assert await browser.evaluate(last_tone) == "warn"
             assert "no stale read" not in await browser.evaluate(TEXT)
+            assert re.search(r"It then waited [\d\s]+ms on average\.", await browser.evaluate(SUMMARY))
 
             backend.broker(3).paused = False
             await browser.until(f"{STATE} === 'Guarantee full' && !{TEXT}.includes('given up')")
@@ -331,7 +393,7 @@ async def test_fenced_broker_and_outage():
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(f"{TEXT}.includes('up to date')")
+            await browser.until(f"{TEXT}.includes('delay not measured yet')")
             assert f"Tidegate {version('tidegate')}" in await browser.evaluate("document.body.innerText")
             cluster.fenced = {2}
             cluster.commit(seen_by=(1,))
@@ -404,7 +466,7 @@ async def test_writes_that_were_not_held_are_shown():
             await browser.open(f"http://{config.admin.bind}/")
             await browser.until(f"{TEXT}.includes('Metadata v12')")
             text = await browser.evaluate(TEXT)
-            assert re.search(r"CreateTopics v7 .*was not held; .*answered at once; 19 similar writes", text)
+            assert re.search(r"CreateTopics v7 .*was not held; .*answered at once; at least 19 similar writes", text)
             assert re.search(r"\s0\s+of 25 metadata writes\..* 25 writes were not held\.", text)
             assert browser.errors == []
 
@@ -442,7 +504,7 @@ async def test_the_broker_that_delays_writes_is_named():
             await browser.open(f"http://{config.admin.bind}/")
             async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
                 await client.ask(*creation("orders"))
-            await browser.until(rf"/at all brokers\. Broker 3 is late by at least \d{{3}}\sms/.test({SUMMARY})")
+            await browser.until(rf"/on average\. Broker 3 is late by at least \d{{3}}\sms/.test({SUMMARY})")
             assert browser.errors == []
 
 
@@ -523,7 +585,7 @@ async def test_the_state_stays_in_view_on_a_phone():
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(f"{TEXT}.includes('up to date')")
+            await browser.until(f"{TEXT}.includes('delay not measured yet')")
             await browser.evaluate("at('pause').click()")
             assert await browser.evaluate(is_in_view)
             await browser.evaluate("at('pause').click()")

@@ -26,6 +26,7 @@ RESPONSES: dict[str, Any] = {
     "/head": {"offset": 41, "leader_epoch": 3, "age_ms": 120, "source": "describe_quorum"},
     "/sessions": [{"session": "[red]service", "token": "abc", "pending": True, "clients": 3, "last_seen_ms": 12}],
     "/held": [],
+    "/config": {"consistency": {"level": "session", "write_barrier": "auto"}},
     "/recent": [{"text": "Metadata v13 of client [red]app; answered by 2"}],
 }
 

@@ -60,8 +60,32 @@ def test_the_late_broker_is_named() -> None:
     held = {"client_id": "[red]app", "api": "CreateTopics", "waits_for": 42, "brokers": [2, 3]}
     with http_server({**RESPONSES, "/brokers": brokers, "/held": [held]}) as admin:
         shown = run("--admin", admin).stdout
-    assert "compared with the fastest broker: 497 ms at broker 3, 0 ms at broker 1\n" in shown
+    assert "compared with the fastest broker: at least 497 ms at broker 3, at least 0 ms at broker 1\n" in shown
+    assert "The delay of broker 2 is not measured yet." in shown
     assert "[red]app CreateTopics - 42 2, 3" in " ".join(shown.split())
+
+
+@pytest.mark.parametrize("others", [[], [{"state": "down"}], [{"lag_records": None}], [{"delay_ms": 0}]])
+def test_no_delay_is_missed_where_none_can_be_measured_or_all_are(others):
+    first = {**BROKER, "delay_ms": 0 if others else None}
+    with http_server(
+        {**RESPONSES, "/brokers": [first, *({**BROKER, "node_id": 2, **each} for each in others)]}
+    ) as admin:
+        result = run("--admin", admin)
+    assert (result.exit_code, "not measured" in result.stdout) == (0, False)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("level", "barrier"), [("eventual", "none"), ("session", "auto"), ("linearizable", "auto")])
+async def test_settings_are_shown_and_do_not_change_the_guarantee(level, barrier):
+    async with FakeCluster(2) as cluster:
+        config = settings(cluster.brokers[1].address, consistency={"level": level})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            result = await asyncio.to_thread(run, "--admin", str(config.admin.bind), "--require-guarantee", "full")
+    assert result.exit_code == 0
+    assert f"The consistency level is {level}, and the write barrier is {barrier}.\n" in result.stdout
+    assert result.stdout.startswith("Metadata reads are not protected") == (level == "eventual")
 
 
 def test_avoided_brokers_come_first():
@@ -227,7 +251,10 @@ def test_reads_that_are_alike_are_one_line() -> None:
     sent = [{**first, "decision": decision} for decision in ("forward", "route")]
     with http_server({**RESPONSES, "/recent": [sent[0], {**second, "decision": "route"}, *sent]}) as admin:
         output = run("--admin", admin).output
-    assert [line.strip() for line in output.splitlines()[-2:]] == ["- read of 7; 2 similar requests", "- read of 8"]
+    assert [line.strip() for line in output.splitlines()[-2:]] == [
+        "- read of 7; at least 2 similar requests",
+        "- read of 8",
+    ]
 
 
 def test_given_up_and_fenced_come_first():

@@ -4,7 +4,7 @@
 // is stored only for this browser tab.
 "use strict";
 
-const REPORTS = ["/brokers", "/head", "/held", "/recent", "/metrics", "/demo"];
+const REPORTS = ["/brokers", "/head", "/held", "/recent", "/metrics", "/config", "/demo"];
 const INTERVAL_MS = 1000;
 const TIMEOUT_MS = 5000;
 const RECENT_MAX = 8;
@@ -24,6 +24,7 @@ const GUARANTEES = new Map([
   ["degraded", "The guarantee is degraded: the sidecar can check the brokers only in part, so some metadata reads may be stale."],
   ["none", "There is no guarantee: the sidecar cannot check the brokers' metadata offsets, so metadata reads may be stale."],
 ]);
+const UNPROTECTED = "Metadata reads are not protected at the consistency level eventual, so they may be stale.";
 // An explanation for each value of `why` in /held. `tidegate status` has the same texts.
 const WAIT_REASONS = new Map([
   ["write barrier", "The response to a write is delayed until all brokers have the change."],
@@ -125,8 +126,8 @@ function show(reports) {
   at("login").hidden = at("notice").hidden = true;
   at("main").hidden = at("pause").hidden = false;
   at("main").classList.remove("stale", "paused");
-  showReadiness(reports["/readyz"], reports["/brokers"], reports["/head"]);
-  showWaits(reports["/metrics"], reports["/brokers"]);
+  showReadiness(reports["/readyz"], reports["/brokers"], reports["/head"], reports["/config"].consistency);
+  showWaits(reports["/metrics"], reports["/brokers"], reports["/config"].consistency.level);
   showTokens(reports["/metrics"], reports["/brokers"]);
   showProcess(reports["/metrics"]);
   showBrokers(reports["/brokers"], reports["/head"]);
@@ -172,7 +173,7 @@ function askForToken() {
   at("token").focus();
 }
 
-function showReadiness({ ready, guarantee, reasons }, brokers, head) {
+function showReadiness({ ready, guarantee, reasons }, brokers, head, { level, write_barrier: barrier }) {
   const givenUp = brokers.filter((broker) => broker.given_up);
   const fenced = brokers.filter((broker) => broker.state === "fenced");
   const down = brokers.filter((broker) => broker.state === "down");
@@ -185,10 +186,11 @@ function showReadiness({ ready, guarantee, reasons }, brokers, head) {
   else if (fenced.length) showState(`${named(fenced)} fenced`, "warn");
   else if (down.length) showState(`${named(down)} down`, "warn");
   else if (late.length) showState(`${named(late)} behind`, "warn");
+  else if (level === "eventual") showState("Reads not protected", "warn");
   else if (head.pending) showState("Checking", "quiet");
   else showState("Guarantee full", "good");
-  at("meaning").textContent = GUARANTEES.get(guarantee) ?? "";
-  const lines = [...reasons, ...downLines(brokers, reasons)];
+  at("meaning").textContent = `${GUARANTEES.get(guarantee) ?? ""} The consistency level is ${level}, and the write barrier is ${barrier}.`;
+  const lines = [...(level === "eventual" ? [UNPROTECTED] : []), ...reasons, ...downLines(brokers, reasons)];
   const responding = fenced.filter((broker) => broker.visible_offset !== null);
   const silent = fenced.filter((broker) => broker.visible_offset === null);
   if (responding.length) {
@@ -218,7 +220,7 @@ function named(brokers) {
 
 // The sections of the page
 
-function showWaits(metrics, brokers) {
+function showWaits(metrics, brokers, level) {
   const holds = samples(metrics, "tidegate_holds_total").filter(({ why }) => why === "write barrier");
   const writes = total(holds);
   const early = total(holds.filter(({ outcome }) => outcome in TONES));
@@ -256,7 +258,8 @@ function showWaits(metrics, brokers) {
     + (failed ? ` ${count(failed, "read")} failed.` : "")
     + (unproven ? ` ${count(unproven, "read")} went to a broker that may have been behind.` : "")
     + (unchecked ? ` ${count(unchecked, "Produce request")} went to a broker that may have had a deleted topic's log.` : "");
-  at("prevented-detail").hidden = isNeedless;
+  // At the level eventual, this count stays 0 however many reads are stale.
+  at("prevented-detail").hidden = isNeedless || level === "eventual";
   at("prevented").textContent = count(prevented, "read");
   at("prevented-words").textContent = "had to be routed or delayed because the broker lacked a write that was already acknowledged to the application."
     + (writes && !prevented ? " Holding the writes normally keeps this number at 0." : "");
@@ -271,7 +274,7 @@ function showLackedWrites(metrics, brokers) {
   const late = brokers.filter((broker) => broker.delay_ms > LATE_MS);
   at("lacked-writes").hidden = !lacked;
   at("lacked-writes").textContent = `For ${count(lacked, "held write")}, the sidecar found a broker that did not have the change yet.`
-    + ` It then waited ${waited} on average to see the change at all brokers.`
+    + ` It then waited ${waited} on average.`
     + (late.length ? ` ${namedAre(late)} late by ${atLeast(Math.min(...late.map((broker) => broker.delay_ms)))}.` : "");
 }
 
@@ -336,7 +339,7 @@ function showBrokers(brokers, head) {
     if (!rows.has(broker.node_id)) rows.set(broker.node_id, brokerRow());
     const row = rows.get(broker.node_id);
     const [id, address, offset, response, text, history] = row.querySelectorAll("b, span, td:nth-child(2), .response, em, .history");
-    const [words, tone] = lagOf(broker);
+    const [words, tone] = lagOf(broker, brokers);
     id.textContent = broker.node_id;
     const port = broker.address.lastIndexOf(":");
     address.replaceChildren(broker.address.slice(0, port), element("wbr"), broker.address.slice(port));
@@ -351,6 +354,8 @@ function showBrokers(brokers, head) {
     `A broker's metadata offset says how far the broker has read Kafka's metadata log. ${describeHead(head, brokers)}`,
     brokers.length > BROKERS_MAX && `The table has only the ${BROKERS_MAX} of ${brokers.length} brokers that have a problem or are furthest behind.`,
     brokers.some((broker) => broker.lag_relative) && "Lags are relative to the most advanced broker, so they omit any lag that all brokers share.",
+    shown.some((broker) => isUnmeasured(broker, brokers)) && "A broker can be late although it has no lag at the moment."
+      + " On a quiet cluster, the sidecar may not measure its delay for minutes. To find a late broker now, run tidegate lag.",
     `The bars show how much later than the fastest broker each broker got changes in the last 15\u00a0minutes. A full bar is ${age(full)}.`,
     shown.some((broker) => broker.avoided) && "Reads avoid a broker that is down, or that has repeatedly responded much more slowly than the others."
       + " They keep avoiding it for a few seconds after its last slow response.",
@@ -393,7 +398,10 @@ function brokerRow() {
     element("td"), element("td", { className: "response" }), element("td", {}, behind));
 }
 
-function lagOf(broker) {
+// A delay is relative to the fastest broker, so the only broker of a cluster has none.
+const isUnmeasured = (broker, brokers) => brokers.length > 1 && broker.state === "up" && broker.lag_records !== null && broker.delay_ms === null;
+
+function lagOf(broker, brokers) {
   const lag = broker.lag_records ? [`${count(broker.lag_records, "record")}${broker.lag_ms ? ` and ${age(broker.lag_ms)}` : ""} behind`] : [];
   const faults = [...(broker.state === "up" ? [] : [broker.state]), ...(broker.given_up ? ["given up"] : [])];
   if (broker.new_connections_fail) faults.push("new connections fail");
@@ -402,6 +410,7 @@ function lagOf(broker) {
   // Each sample of the delay is a lower bound, and on a quiet cluster even many samples stay well below the true delay.
   if (broker.delay_ms > LATE_MS && broker.lag_ms < 2 * broker.delay_ms) return [`${atLeast(broker.delay_ms)} later than the fastest broker`, "warn"];
   if (broker.lag_records === null) return ["unknown", "quiet"];
+  if (broker.lag_records === 0 && isUnmeasured(broker, brokers)) return ["delay not measured yet", "quiet"];
   if (broker.lag_records === 0) return [broker.lag_relative ? "not behind the others" : "up to date", "quiet"];
   // Healthy brokers of Kafka 3.9 and 4.0 learn of a commit only with the next record.
   return [lag.join(", "), broker.lag_records === 1 && broker.lag_ms <= IDLE_RECORD_MS ? "quiet" : "warn"];
@@ -451,7 +460,7 @@ function showRecent(reads) {
     return element("li", {},
       element("time", {}, read.ago_ms < 1000 ? "now" : `${age(read.ago_ms)} ago`),
       element("div", {}, ...withNames(`${what}; `, names), element("span", {}, where && `${where}; `), toned(outcome, toneOf(read)),
-        element("span", {}, more ? `; ${count(more, read.decision === "write" ? "similar write" : "similar read")}` : "")));
+        element("span", {}, more ? `; at least ${count(more, read.decision === "write" ? "similar write" : "similar read")}` : "")));
   }));
   if (!shown.length) at("recent").append(empty("No metadata has been read yet."));
   at("recent-detail").textContent = notable.length
@@ -464,6 +473,7 @@ function toneOf(request) {
 }
 
 // Groups similar requests, so that repeated reads after one change appear as one entry with a count.
+// The count is a lower bound, because /recent has only the latest requests.
 function alike(reads) {
   const groups = new Map();
   for (const read of reads) {
