@@ -59,5 +59,5 @@ def run_in_shell(lines: str, kafka: KafkaCluster, folder: Path) -> str:
     return done.stdout
 
 
-PAGES_WITH_KAFKA = {"README.md": None, "docs/getting-started.md": "The demo", "docs/reference/commands.md": None}
+PAGES_WITH_KAFKA = {"README.md": None, "docs/reference/commands.md": None}
 """The pages whose commands are run on real Kafka, each with its section if only that section is followed."""

@@ -20,8 +20,7 @@ def main() -> None:
     consumer = KafkaConsumer(
         topic, bootstrap_servers=bootstrap, group_id=f"{topic}-group", auto_offset_reset="earliest"
     )
-    # If the metadata came after its first assignment, the consumer would join again, and could hang
-    # (docs/reference/client-libraries.md).
+    # If the metadata came after its first assignment, the consumer would join again, and could hang.
     consumer.partitions_for_topic(topic)
 
     def take(timeout_ms: int) -> None:

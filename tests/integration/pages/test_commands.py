@@ -12,7 +12,7 @@ from tests.support.sidecar import SidecarProcess
 pytestmark = pytest.mark.kafka
 
 THAT_END = ("kafka-topics.sh", "tidegate lag", "tidegate verify", "tidegate wait", "curl")
-SIDECAR_PORTS, ADMIN_PORTS = "19092|27181", "9464"
+SIDECAR_PORTS, ADMIN_PORTS = "19092", "9464"
 
 
 @pytest.mark.parametrize("page", PAGES_WITH_KAFKA)
