@@ -42,6 +42,7 @@ _ISSUER_HOSTNAME_CHECK: Final = _Setting(
 _AWS_REGION: Final = _Setting("sasl.aws_region")
 
 _EXTEND_DEFAULT_STORE: Final = "add its CA to the store in -Djavax.net.ssl.trustStore, which replaces the system's CAs"
+_TRUST_ITSELF: Final = "add this certificate itself, not that of a CA with the same subject, to"
 _COMMAND_CONFIG: Final = {
     "config": "cluster.command_config",
     "options": "--command-config",
@@ -111,6 +112,16 @@ class Advice:
         if self.brokers_use_default_store:
             return f"{_EXTEND_DEFAULT_STORE}, or name its CA in {self._name_and_place(_AUTHORITY)}"
         return f"add the certificate of its CA to {self._name_and_place(_AUTHORITY)}"
+
+    def trust_self_signed(self, *, is_issuer: bool = False) -> str:
+        """Return the advice for a self-signed certificate of a broker, or with `is_issuer` of an OAuth token endpoint.
+
+        OpenSSL also takes a certificate for self-signed if it has the subject of its CA, and then ignores that CA.
+        """
+        place = self._name_and_place(_ISSUER_AUTHORITY if is_issuer else _AUTHORITY)
+        if self.issuer_uses_default_store if is_issuer else self.brokers_use_default_store:
+            return f"{_TRUST_ITSELF} the store in -Djavax.net.ssl.trustStore, or name it in {place}"
+        return f"{_TRUST_ITSELF} {place}"
 
     def add_revocation_list(self) -> str:
         """Return the advice for a missing certificate revocation list (CRL). The advice is to add the CRL of the
