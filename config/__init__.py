@@ -7,9 +7,10 @@ described in `faults`:
     files                   reads the text
     document, syntax        parse the YAML, and keep the line of each key
     variables, home         replace `${NAME}` in values, and `~/` in paths
-    clients, frameworks     translate a client's or an application's file, if `cluster.command_config` names one
+    clients                 translates a Kafka client's properties, if `cluster.command_config` names a file
     validation, values      check each key; `redaction` keeps secrets out of the messages
     rules, backend_rules    check the keys against each other
+    blanks                  refuses a key without a value, if that would switch a protection off
 
 The other modules have these jobs:
 

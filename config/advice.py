@@ -194,8 +194,6 @@ class Advice:
         """
         if self.origin.form == "keys":
             return self.origin.key_prefix + setting.key
-        if self.origin.form == "application":
-            return setting.java or setting.librdkafka
         if self._may_be_java:
             return " or ".join(dict.fromkeys(filter(None, (setting.java, setting.librdkafka))))
         return self._option(setting) or setting.librdkafka
@@ -217,8 +215,7 @@ class Advice:
         """
         origin = self.origin
         if origin.is_command_config:
-            section = "Kafka's settings in " if origin.form == "application" else ""
-            return f" in {section}the file of {_COMMAND_CONFIG[origin.interface]}"
+            return f" in the file of {_COMMAND_CONFIG[origin.interface]}"
         if origin.interface == "options":
             return " in a file that you pass with --command-config"
         if self._option(setting):

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Annotated, Literal, TypeAlias
 
 from tidegate.config import backend_rules, rules
+from tidegate.config.blanks import NoBlank
 from tidegate.config.sidecar import DAY_MS, HOUR_MS, INT32_MAX, ClientAuth, Logging, Section, SecurityProtocol, Ssl
 from tidegate.config.values import (
     ANY_CASE,
@@ -28,7 +29,16 @@ Authorizer: TypeAlias = Annotated[Literal["none", "standard"], ANY_CASE]
 ReadConsistency: TypeAlias = Annotated[Literal["local", "linearizable"], ANY_CASE]
 
 NodeId: TypeAlias = Annotated[int, Whole(0, INT32_MAX)]
+NodeIds: TypeAlias = Annotated[tuple[NodeId, ...], Entries(1, 100), SPLIT_AT_COMMAS]
 INT16_MAX = 2**15 - 1
+_NO_BLANK_DATA_DIR = NoBlank(
+    "name a folder",
+    "to keep everything only in memory",
+    only_if=lambda config: bool(backend_rules.local_controllers(config)),
+)
+_NO_BLANK_LOCAL = NoBlank(
+    "list the nodes of this process", "to run all nodes here", only_if=lambda config: len(config.nodes) > 1
+)
 
 
 class Node(Section):
@@ -122,12 +132,12 @@ class BackendConfig(Section):
 
     cluster_id: Text
     """Id of the cluster. Use the same id for all nodes of the cluster."""
-    data_dir: File | None = None
+    data_dir: Annotated[File | None, _NO_BLANK_DATA_DIR] = None
     """Directory for the metadata logs and snapshots, with one folder for each node. If null, the logs and snapshots are
     kept only in memory. If the process runs a controller and a broker listens on more than loopback, you must set this
     key, to a directory or to null.
     """
-    local: Annotated[tuple[NodeId, ...], Entries(1, 100), SPLIT_AT_COMMAS] | None = None
+    local: Annotated[NodeIds | None, _NO_BLANK_LOCAL] = None
     """One backend process can run several nodes (brokers and controllers). This key lists the ids of the nodes that
     this process runs. If null, the process runs all nodes.
     """

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from tidegate.config.rules import Violation, blank_crl_faults, client_auth_faults, is_tls, needs_sasl, ssl_faults
+from tidegate.config.faults import KeyPath
+from tidegate.config.rules import Violation, client_auth_faults, is_tls, needs_sasl, ssl_faults
 from tidegate.config.values import HostPort, may_collide
 
 if TYPE_CHECKING:
     from tidegate.config.backend import BackendConfig, BackendSecurity, Node, Quorum
-    from tidegate.config.document import Document
 
 _BROKER_KEYS = ("listen", "advertised_host", "replay_delay_ms", "publish_delay_ms")
 
@@ -108,24 +108,15 @@ def backend_faults(config: BackendConfig) -> Iterator[Violation]:
     yield from _port_faults(config)
 
 
-def null_faults(config: BackendConfig, document: Document) -> Iterator[Violation]:
-    """Yield an error for each key of the backend's YAML file that has no value, if that would lose data or turn a
-    security check off. For example, with `data_dir:` the backend would keep its metadata only in memory.
-
-    A template leaves a key without a value if its variable is not set. So a user who wants null has to write the word.
+def doubtful_tildes(config: BackendConfig, tildes: frozenset[KeyPath]) -> frozenset[KeyPath]:
+    """Return the keys with the value `~` that count as blank. YAML reads `~` as null, but a user who writes
+    `data_dir: ~` may mean the home folder.
     """
-    blanks = document.blanks
-    # A user who writes `~` may mean the home folder.
-    is_tilde = ("data_dir",) in document.tildes and _serves_other_machines(config)
-    if (("data_dir",) in blanks or is_tilde) and _local_controllers(config):
-        yield ("data_dir",), "has no value; name a folder, or write `data_dir: null` to keep everything only in memory"
-    if ("local",) in blanks and len(config.nodes) > 1:
-        yield ("local",), "has no value; list the nodes of this process, or write `local: null` to run all nodes here"
-    yield from blank_crl_faults(("quorum",), config.quorum.ssl, blanks)
-    yield from blank_crl_faults(("security",), config.security.ssl, blanks)
+    return tildes & {("data_dir",)} if _serves_other_machines(config) else frozenset()
 
 
-def _local_controllers(config: BackendConfig) -> set[int]:
+def local_controllers(config: BackendConfig) -> set[int]:
+    """Return the ids of the controllers that this process runs."""
     controllers = {node.id for node in config.nodes if "controller" in node.roles}
     return controllers if config.local is None else controllers & set(config.local)
 
@@ -170,7 +161,7 @@ def _data_dir_faults(config: BackendConfig) -> Iterator[Violation]:
     cluster, the file must say explicitly that the metadata is kept only in memory.
     """
     controllers = {node.id for node in config.nodes if "controller" in node.roles}
-    local = _local_controllers(config)
+    local = local_controllers(config)
     if config.data_dir is not None or not local:
         return
     if local != controllers:

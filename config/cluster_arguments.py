@@ -54,7 +54,7 @@ def load_cluster(
         # ready sooner.
         from tidegate.config.load import read_command_config
 
-        keys = read_command_config(command_config, needs_servers=bootstrap is None, interface=interface)
+        keys = read_command_config(command_config, interface=interface)
     if bootstrap is not None:
         try:
             keys["bootstrap_servers"] = parse_servers(bootstrap)

@@ -48,7 +48,7 @@ class Document:
         faults: the errors, in the order of the document.
         faulty: the paths of the values that have an error. The path () means that the whole document is unusable.
         unbraced: the variable's name for each value that begins with `$NAME`. Without braces, it is not replaced.
-        blanks: the keys that have no value, or only an empty text, for example from an empty variable.
+        blanks: the keys that have no value, or a text of only spaces and commas, for example from empty variables.
         tildes: the keys whose value is `~`, which YAML reads as null.
         suspects: the keys that might be secrets because of a typing mistake. An example is `bc` in
             `{password: a,bc}` and in `bc: password`.
@@ -250,7 +250,7 @@ class _Reader:
         has_variable = "${" in text
         if has_variable:
             text = self._substituted(path, event, text)
-        if not text.strip():
+        if not text.replace(",", "").strip():
             self.blanks.add(path)
         if has_variable or not event.implicit[0]:
             return text

@@ -36,12 +36,14 @@ class Fault:
         line: counted from 1; None for a command line option.
         path: the dotted key such as `listeners[0].bind`; empty for the whole file.
         reason: what is wrong and what to do about it, in one line and without the value.
+        example: further lines that show what to write instead. `ConfigError` prints them after all errors.
     """
 
     name: str
     reason: str
     line: int | None = None
     path: str = ""
+    example: str = ""
 
     def __str__(self) -> str:
         """The line that `tidegate check` prints: `FILE:LINE: key.path: reason`."""
@@ -61,6 +63,7 @@ class ConfigError(Exception):
         lines = [str(fault) for fault in self.faults[:SHOWN_MAX]]
         if others := self.faults[SHOWN_MAX:]:
             lines.append(f"{one_line(others[0].name)}: and {len(others)} more")
+        lines += dict.fromkeys(fault.example for fault in self.faults if fault.example)
         super().__init__("\n".join(lines))
 
     def __reduce__(self) -> tuple[object, ...]:

@@ -22,7 +22,6 @@ NOT_DECODED: Final = "\ufffd"
 that the sidecar does not use, so only a used value with this character is refused.
 """
 _SAVE_AS_UTF_8: Final = "save the file as UTF-8"
-IS_UTF_16: Final = f"is UTF-16, or is not text; {_SAVE_AS_UTF_8}"
 
 
 @final
@@ -145,7 +144,7 @@ def without_mark(path: str | Source, content: bytes) -> bytes:
         ConfigError: the file is UTF-16, as `>` in PowerShell 5 writes it. No keys would be found in such a file.
     """
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0" in content[:2]:
-        raise file_error(path, IS_UTF_16)
+        raise file_error(path, f"is UTF-16, or is not text; {_SAVE_AS_UTF_8}")
     return content.removeprefix(codecs.BOM_UTF8)
 
 

@@ -16,20 +16,14 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from pydantic import BaseModel
 
+from tidegate.config.blanks import blank_faults
 from tidegate.config.clients.system_properties import system_properties
 from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import Source, file_error, read_text, read_unmarked, text_of
 from tidegate.config.home import expand_home
 from tidegate.config.keys import key_at
-from tidegate.config.origin import Form, Interface, Origin
-from tidegate.config.rules import (
-    NEEDS_ADVERTISED_HOST,
-    NEEDS_SIDECAR_IDENTITY,
-    Violation,
-    blank_faults,
-    blank_trust_faults,
-    leads_to,
-)
+from tidegate.config.origin import Interface, Origin
+from tidegate.config.rules import NEEDS_ADVERTISED_HOST, NEEDS_SIDECAR_IDENTITY, leads_to
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
@@ -100,26 +94,23 @@ class _CommandConfig(Section):
     cluster: _CommandCluster = _CommandCluster()
 
 
-def load_sidecar(path: str | Path, command: Sequence[str] = ()) -> SidecarConfig:
-    """Load the configuration of a sidecar from a file. `command` is the command line of the application that Tidegate
-    runs, if there is one.
-
-    `read_command_config` explains why the command line is needed.
+def load_sidecar(path: str | Path) -> SidecarConfig:
+    """Load the configuration of a sidecar from a file.
 
     Raises:
         ConfigError: with all errors of the file, sorted by line.
     """
     text = read_text(path)
     try:
-        return _parse_sidecar(_document(text, str(path)), command)
+        return _parse_sidecar(_document(text, str(path)))
     except ConfigError:
-        from tidegate.config.clients.properties import are_properties
+        from tidegate.config.clients.file_kinds import are_properties, client_properties
 
-        if are_properties(text.encode()):
-            raise file_error(
-                path, "has a client's properties: name it with --command-config, or in cluster.command_config"
-            ) from None
-        raise
+        if not are_properties(text.encode()):
+            raise
+    # Refuse an application's file here, because the advice below would only lead to that refusal.
+    client_properties(text.encode(), path)
+    raise file_error(path, "has a client's properties: name it with --command-config, or in cluster.command_config")
 
 
 def parse_sidecar(text: str, name: str, environment: Mapping[str, str] | None = None) -> SidecarConfig:
@@ -164,7 +155,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     from tidegate.config.backend import BackendConfig
 
     content = read_unmarked(path)
-    if (keys := _from_properties(path, content, prefers_servers=True, is_check=True)) is not None:
+    if (keys := _from_properties(path, content, is_check=True)) is not None:
         cluster = Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
         return cluster if "bootstrap_servers" in keys else cluster.model_copy(update={"bootstrap_servers": ()})
     document = _document(text_of(path, content), str(path))
@@ -173,9 +164,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     return _parse_sidecar(document)
 
 
-def read_command_config(
-    path: str | Path, *, needs_servers: bool = False, command: Sequence[str] = (), interface: Interface = "options"
-) -> dict[str, Any]:
+def read_command_config(path: str | Path, *, interface: Interface = "options") -> dict[str, Any]:
     """Read a `--command-config` file, and return its settings as keys of the configuration section `cluster`.
 
     The file has a Kafka client's properties, the whole configuration of a sidecar, or YAML with only the security
@@ -183,17 +172,13 @@ def read_command_config(
     level.
 
     Args:
-        needs_servers: the user has given no bootstrap servers elsewhere. An application's file is then rejected if
-            its bootstrap servers cannot be determined with certainty.
-        command: the command line of the application that Tidegate runs. Its options can override settings in the
-            application's file, or select a profile.
         interface: how the user has passed the file's name.
 
     Raises:
         ConfigError: with all errors of the file, sorted by line.
     """
     content = read_unmarked(path)
-    if (keys := _from_properties(path, content, needs_servers, command, interface)) is None:
+    if (keys := _from_properties(path, content, interface)) is None:
         cluster, key_prefix = _command_cluster(_document(text_of(path, content), str(path)))
         keys = {key: value for key, value in cluster if key in ("bootstrap_servers", *_CommandCluster.model_fields)}
         origin = Origin(interface=interface, is_command_config=True, key_prefix=key_prefix)
@@ -205,65 +190,38 @@ def read_command_config(
 
 
 def _from_properties(
-    path: str | Path,
-    content: bytes,
-    needs_servers: bool = False,
-    command: Sequence[str] = (),
-    interface: Interface = "config",
-    *,
-    prefers_servers: bool = False,
-    is_check: bool = False,
+    path: str | Path, content: bytes, interface: Interface = "config", *, is_check: bool = False
 ) -> dict[str, Any] | None:
     """Translate a Kafka client's properties file into keys of the configuration section `cluster`, and return these
     keys as a dict. Return None if the file seems to be Tidegate's own YAML configuration instead.
 
-    The file can also be the configuration of an application, such as Spring's `application.yaml`.
-
     Args:
-        prefers_servers: see `client_properties`.
         is_check: the user has asked to check the file. Then warn of every unused security protocol in the file, even
             if there is a good reason why it is unused, and refuse a file that sets neither brokers nor a protocol.
+
+    Raises:
+        ConfigError: the file is invalid, or looks like an application's configuration.
     """
     # Imported here, so that a sidecar without a properties file starts sooner.
     from tidegate.config.clients.client_settings import cluster_keys, nothing_found
-    from tidegate.config.clients.properties import are_properties, read_properties
-    from tidegate.config.frameworks import client_properties
+    from tidegate.config.clients.file_kinds import are_properties, client_properties
+    from tidegate.config.clients.unused_protocols import warn_of_unused_protocols
 
     if not are_properties(content, Path(path).name):
         return None
-    file = read_properties(content, str(path))
-    warned: set[str] = set()
-    properties = client_properties(
-        file, needs_servers=needs_servers, prefers_servers=prefers_servers, command=command, warned=warned
-    )
+    properties = client_properties(content, path)
     keys = cluster_keys(properties, system_properties())
     # If the file's brokers or protocol were found, any other protocol in the file is probably for a second cluster.
     is_understood = "bootstrap_servers" in keys or "security.protocol" in properties
     if keys["security"].protocol == "PLAINTEXT" and (is_check or not is_understood):
-        from tidegate.config.frameworks.unused_protocols import warn_of_unused_protocols
-
-        warn_of_unused_protocols(file, os.environ, warned, in_all_profiles=is_check)
+        warn_of_unused_protocols(properties)
     if is_check and not is_understood:
         raise nothing_found(properties, str(path))
-    form: Form = "application" if file.may_be_of_application else "properties"
-    origin = Origin(interface=interface, form=form, is_command_config=True)
+    origin = Origin(interface=interface, form="properties", is_command_config=True)
     return {**keys, "security": keys["security"].with_origin(origin)}
 
 
-def _with_placeholder(command: Sequence[str], listen: str | None) -> Sequence[str]:
-    """Replace the sidecar's address `listen` with the text `{bootstrap}` wherever the address appears in `command`, and
-    return the result. `command` is the command line of the application that Tidegate runs.
-    """
-    if listen is None:
-        return command
-    host, _, port = listen.rpartition(":")
-    own = ("localhost", "127.0.0.1", "[::1]", "0.0.0.0", "[::]")  # noqa: S104 - nothing is bound here
-    hosts = "|".join(map(re.escape, own if host in own else [host]))
-    address = re.compile(rf"(?<![\w.-])(?:{hosts}):{re.escape(port)}(?!\d)")
-    return [address.sub("{bootstrap}", word) for word in command]
-
-
-def _with_command_config(document: Document, command: Sequence[str]) -> Any:
+def _with_command_config(document: Document) -> Any:
     """Return the parsed content of a sidecar's YAML file. If the key `cluster.command_config` names a Kafka client's
     properties file, the result also contains the settings from that properties file.
     """
@@ -272,14 +230,12 @@ def _with_command_config(document: Document, command: Sequence[str]) -> Any:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
             if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
-            needs_servers = "bootstrap_servers" not in cluster
-            prefers_servers = os.environ.get(_PREFER_FILE_BROKERS) == "true"
-            keys = _from_properties(path, read_unmarked(path), needs_servers, command, prefers_servers=prefers_servers)
+            keys = _from_properties(path, read_unmarked(path))
             if keys is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
             merged: dict[Any, Any] = {**keys, **cluster, "command_config": path}
-            if prefers_servers:
-                # An application's file might have the sidecar's own address as its bootstrap server. Skip such
+            if os.environ.get(_PREFER_FILE_BROKERS) == "true":
+                # A file that the application uses too might name the sidecar as its bootstrap server. Skip such
                 # addresses.
                 listeners = _listener_addresses(sections.get("listeners"))
                 named = keys.get("bootstrap_servers", ())
@@ -333,10 +289,9 @@ def _command_cluster(document: Document) -> tuple[Section, str]:
     _expand_homes(_CommandConfig, document, around)
     for key in reversed(around):
         tree = {str(key): tree}
-    cluster = _from_document(_CommandConfig, document, tree, depth=len(around)).cluster
-    blanks = {(*around, *at) for at in document.blanks}
-    _refuse(document, ((at[len(around) :], why) for at, why in blank_trust_faults(cluster.security, blanks)))
-    return cluster, "".join(f"{key}." for key in ("cluster", "security")[len(around) :])
+    config = _from_document(_CommandConfig, document, tree, depth=len(around))
+    _refuse_blanks(config, document, document.blanks, around)
+    return config.cluster, "".join(f"{key}." for key in ("cluster", "security")[len(around) :])
 
 
 def from_arguments(
@@ -351,7 +306,6 @@ def from_arguments(
     wait_timeout_ms: int | None = None,
     identity: str | None = None,
     address_map: Sequence[str] = (),
-    command: Sequence[str] = (),
 ) -> SidecarConfig:
     """Build and return the sidecar's configuration from the command-line options of `tidegate run --bootstrap ...`. If
     an argument is None, the option's default is used.
@@ -367,7 +321,6 @@ def from_arguments(
         wait_timeout_ms: `consistency.wait_timeout_ms`.
         identity: the listener's key `identity`.
         address_map: entries of the form `ADVERTISED=DIALLED`. The default is the address map in `command_config`.
-        command: the command line of the application that Tidegate runs.
 
     Raises:
         ConfigError: with all errors. An error in an argument has the name of the option, such as `--listen`.
@@ -386,9 +339,8 @@ def from_arguments(
     if command_config is None:
         cluster["security"] = ClusterSecurity().with_origin(Origin(interface="options", form="nothing"))
     else:
-        command = _with_placeholder(command, listen)
         try:
-            cluster = read_command_config(command_config, needs_servers=bootstrap is None, command=command) | cluster
+            cluster = read_command_config(command_config) | cluster
         except ConfigError as error:
             if bootstrap is None:
                 raise
@@ -421,10 +373,10 @@ def _document(text: str, name: str, environment: Mapping[str, str] | None = None
     return read_document(text, name, os.environ if environment is None else environment)
 
 
-def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) -> Model:
+def _parse(model: type[Model], document: Document) -> Model:
     try:
         _expand_homes(model, document)
-        return _from_document(model, document, _with_both_families(_with_command_config(document, command)))
+        return _from_document(model, document, _with_both_families(_with_command_config(document)))
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 
@@ -435,23 +387,31 @@ def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) 
         raise
 
 
-def _parse_sidecar(document: Document, command: Sequence[str] = ()) -> SidecarConfig:
-    config = _parse(SidecarConfig, document, command)
-    _refuse(document, blank_faults(config, document.blanks))
+def _parse_sidecar(document: Document) -> SidecarConfig:
+    config = _parse(SidecarConfig, document)
+    blanks = document.blanks
+    if config.cluster.command_config is not None:
+        # The section `cluster.security` of the YAML file is not used then.
+        blanks = frozenset(at for at in blanks if at[:2] != ("cluster", "security"))
+    _refuse_blanks(config, document, blanks)
     return config
 
 
 def _parse_backend(document: Document) -> BackendConfig:
     from tidegate.config.backend import BackendConfig
-    from tidegate.config.backend_rules import null_faults
+    from tidegate.config.backend_rules import doubtful_tildes
 
     config = _parse(BackendConfig, document)
-    _refuse(document, null_faults(config, document))
+    _refuse_blanks(config, document, document.blanks | doubtful_tildes(config, document.tildes))
     return config
 
 
-def _refuse(document: Document, violations: Iterable[Violation]) -> None:
-    if faults := [document.fault(at, reason) for at, reason in violations]:
+def _refuse_blanks(config: BaseModel, document: Document, blanks: Iterable[KeyPath], around: KeyPath = ()) -> None:
+    """Raise `ConfigError` if one of the keys `blanks` of `document` must have a value. `around` names the sections of
+    `config` that the document leaves out.
+    """
+    violations = blank_faults(config, ((*around, *at) for at in blanks))
+    if faults := [document.fault(at[len(around) :], reason) for at, reason in sorted(violations)]:
         raise ConfigError(faults)
 
 

@@ -10,13 +10,12 @@ from typing import Literal, TypeAlias
 
 Interface: TypeAlias = Literal["config", "options", "python"]
 """How Tidegate was called: with `--config`, with other options on the command line, or from a program."""
-Form: TypeAlias = Literal["nothing", "keys", "properties", "application", "client_options"]
+Form: TypeAlias = Literal["nothing", "keys", "properties", "client_options"]
 """The format in which the user has written the settings.
 
 - `nothing`: the user has given no settings.
 - `keys`: Tidegate's own configuration keys.
 - `properties`: a Kafka client's properties.
-- `application`: the configuration file of an application framework, such as Spring Boot.
 - `client_options`: the options of the first client that Tidegate's client factory created.
 """
 

@@ -7,7 +7,7 @@ relative to that section.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from pydantic import model_validator
@@ -37,8 +37,6 @@ NEEDS_ADVERTISED_HOST = "bind has a wildcard address: name the host that clients
 NEEDS_SIDECAR_IDENTITY = (
     "must be sidecar: the sidecar terminates TLS, so brokers see its certificate and not the client's"
 )
-_TO_TRUST_SYSTEM = "to trust the system's CAs"
-_TO_ACCEPT_REVOKED = "to accept revoked certificates"
 
 
 def validator(faults: Callable[[Any], Iterator[Violation]]) -> Any:
@@ -246,55 +244,6 @@ def sidecar_faults(config: SidecarConfig) -> Iterator[Violation]:
     for index, server in enumerate(config.cluster.bootstrap_servers):
         if any(_is_own_port(server, listener) for listener in config.listeners) or server == config.admin.bind:
             yield ("cluster", "bootstrap_servers", index), "is a port of this sidecar; name a broker"
-
-
-def blank_faults(config: SidecarConfig, blanks: Collection[KeyPath]) -> Iterator[Violation]:
-    """Yield an error for each key of the sidecar's YAML file that has no value, and would therefore turn a security
-    check off. An example is `ca_file:`.
-
-    A template leaves a key without a value if its variable is not set. So a user who wants to turn the check off has to
-    write `null`, or `[]` for a list.
-
-    Args:
-        blanks: the paths of the keys that have no value.
-    """
-    if config.cluster.command_config is None:
-        yield from blank_trust_faults(config.cluster.security, blanks)
-    for index, listener in enumerate(config.listeners):
-        at = ("listeners", index, "security")
-        yield from blank_crl_faults(at, listener.security.ssl, blanks)
-        if (clients := (*at, "allowed_clients")) in blanks and listener.security.client_auth == "required":
-            yield clients, "has no value; name the clients, or write `allowed_clients: []` to accept every certificate"
-    yield from _blank_file(("admin", "token_file"), blanks, "to serve the reports without a token")
-    yield from _blank_file(("logging", "audit_file"), blanks, "to keep no audit log")
-
-
-def blank_trust_faults(security: ClusterSecurity, blanks: Collection[KeyPath]) -> Iterator[Violation]:
-    """Yield an error for each CA file or revocation list in `cluster.security` whose key has no value, if the sidecar
-    would use that key for a TLS connection. `blanks` has the paths of the keys without a value.
-    """
-    at = ("cluster", "security")
-    if is_tls(security.protocol):
-        yield from _blank_file((*at, "ssl", "ca_file"), blanks, _TO_TRUST_SYSTEM)
-        yield from _blank_file((*at, "ssl", "crl_file"), blanks, _TO_ACCEPT_REVOKED)
-    if (security.sasl.token_endpoint or "").lower().startswith("https:"):
-        yield from _blank_file((*at, "sasl", "token_endpoint_ca_file"), blanks, _TO_TRUST_SYSTEM)
-
-
-def blank_crl_faults(at: KeyPath, ssl: Ssl, blanks: Collection[KeyPath]) -> Iterator[Violation]:
-    """Yield an error if a server verifies its clients' certificates, and its key `ssl.crl_file` has no value.
-
-    Args:
-        at: the path of the section that contains `ssl`.
-        blanks: the paths of the keys that have no value.
-    """
-    if ssl.ca_file is not None:
-        yield from _blank_file((*at, "ssl", "crl_file"), blanks, _TO_ACCEPT_REVOKED)
-
-
-def _blank_file(at: KeyPath, blanks: Collection[KeyPath], purpose_of_null: str) -> Iterator[Violation]:
-    if at in blanks:
-        yield at, f"has no value; name a file, or write `{at[-1]}: null` {purpose_of_null}"
 
 
 def _name_faults(listeners: tuple[Listener, ...]) -> Iterator[Violation]:

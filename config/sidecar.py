@@ -1,7 +1,8 @@
 """Defines every configuration key of the sidecar, with its default, its valid range and its description.
 
 The descriptions also appear in the JSON Schema and in docs/reference/configuration.md. Keys and defaults are a public
-interface, so never rename a key. Constraints between keys are in `rules`.
+interface, so never rename a key. Constraints between keys are in `rules`. If a key without a value would switch a
+protection off, mark the key with `NoBlank`.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from pydantic import (
 
 from tidegate.config import rules
 from tidegate.config.advice import Advice
+from tidegate.config.blanks import Matches, NoBlank
 from tidegate.config.cipher_suites import CipherSuite
 from tidegate.config.files import DefaultTrustStore
 from tidegate.config.origin import Origin
@@ -63,7 +65,9 @@ LogLevel: TypeAlias = Annotated[
     # Kafka's own log calls this level WARN.
     BeforeValidator(lambda level: "warning" if as_choice(level, ["warn"]) == "warn" else level),
 ]
-AllowedHosts: TypeAlias = Annotated[tuple[HostPattern, ...], Entries(0, 1000), SPLIT_AT_COMMAS]
+AllowedHosts: TypeAlias = Annotated[
+    tuple[HostPattern, ...], Entries(0, 1000), SPLIT_AT_COMMAS, NoBlank("name the hosts", "to use the default policy")
+]
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
@@ -75,6 +79,18 @@ KDC_FAILOVER_S = 60
 The login takes several requests, and MIT's library waits 10 s for the hanging KDC in each request.
 """
 _ONE_IF_EMPTY = BeforeValidator(lambda sections: [{}] if sections is None else sections)
+_TLS_TO_BROKERS = Matches("cluster.security.protocol", "SSL")
+
+
+def _no_blank_aws_identity(remedy: str) -> NoBlank:
+    """Return the mark for `aws_profile` and `aws_role_arn`. The two keys exclude each other, so one of them may be
+    blank if the other names the identity.
+    """
+    return NoBlank(
+        remedy,
+        "to log in with AWS's default credentials",
+        only_if=lambda sasl: sasl.mechanism == "AWS_MSK_IAM" and not (sasl.aws_profile or sasl.aws_role_arn),
+    )
 
 
 class Section(BaseModel):
@@ -94,13 +110,18 @@ class Section(BaseModel):
 class Ssl(Section):
     """The TLS settings, such as the trusted certificate authorities, the certificate and the private key."""
 
-    ca_file: FileOrInline | None = None
+    ca_file: Annotated[
+        FileOrInline | None, NoBlank("name a file", "to trust the system's CAs", (_TLS_TO_BROKERS,), in_chart=True)
+    ] = None
     """File with the trusted CA certificates, as PEM, DER, PKCS12 or JKS. The name can be a pattern, such as `ca*.crt`.
     If null, connections to brokers trust the system's CA certificates.
     """
     ca_password_file: FileOrInline | None = None
     """File with the password of `ca_file`, if `ca_file` is a PKCS12 or JKS store."""
-    crl_file: File | None = None
+    crl_file: Annotated[
+        File | None,
+        NoBlank("name a file", "to accept revoked certificates", (_TLS_TO_BROKERS, Matches("ca_file")), in_chart=True),
+    ] = None
     """PEM file with certificate revocation lists. The file must contain a list for each CA that has directly
     signed the certificate of a server or client that Tidegate verifies. If null, revocation is not checked.
     """
@@ -147,7 +168,10 @@ class Sasl(Section):
     """
     token_endpoint: Url | None = None
     """URL from which the sidecar gets OAuth tokens for OAUTHBEARER, with the client credentials grant."""
-    token_endpoint_ca_file: FileOrInline | None = None
+    token_endpoint_ca_file: Annotated[
+        FileOrInline | None,
+        NoBlank("name a file", "to trust the system's CAs", (Matches("token_endpoint", "^https:"),), in_chart=True),
+    ] = None
     """File with the CA certificates that are trusted for `token_endpoint`. If null, the system's CA certificates are
     trusted.
     """
@@ -181,9 +205,9 @@ class Sasl(Section):
     """AWS region for AWS_MSK_IAM. If null, the region is taken from the host names of the bootstrap servers, or else
     from the environment variable `AWS_REGION`.
     """
-    aws_profile: Text | None = None
+    aws_profile: Annotated[Text | None, _no_blank_aws_identity("name a profile")] = None
     """AWS profile for AWS_MSK_IAM. If null, AWS's default credentials are used."""
-    aws_role_arn: Text | None = None
+    aws_role_arn: Annotated[Text | None, _no_blank_aws_identity("name a role")] = None
     """ARN of an AWS role that the sidecar assumes for AWS_MSK_IAM. The sidecar uses AWS's default credentials to assume
     the role.
     """
@@ -325,7 +349,14 @@ class Cluster(Section):
     """Brokers for the initial connection, like Kafka's `bootstrap.servers`. Required unless the properties file in
     `cluster.command_config` sets `bootstrap.servers`.
     """
-    command_config: File | None = None
+    command_config: Annotated[
+        File | None,
+        NoBlank(
+            "name a file",
+            "to connect without TLS or a login",
+            only_if=lambda cluster: cluster.security == ClusterSecurity(),
+        ),
+    ] = None
     """A Kafka client's properties file. The sidecar takes its security settings from this file instead of from the
     section `cluster.security`.
     """
@@ -366,7 +397,12 @@ class ListenerSecurity(Section):
     ssl: Ssl = Ssl()
     client_auth: ClientAuth = "none"
     """Whether clients must present a TLS certificate."""
-    allowed_clients: Annotated[tuple[Text, ...], Entries(0, 1000), SPLIT_AT_COMMAS] = ()
+    allowed_clients: Annotated[
+        tuple[Text, ...],
+        Entries(0, 1000),
+        SPLIT_AT_COMMAS,
+        NoBlank("name the clients", "to accept every certificate", (Matches("client_auth", "required"),)),
+    ] = ()
     """The client certificates that the listener accepts. Identify each certificate by its common name (CN), or by a URI
     such as a SPIFFE id. If the list is empty, every certificate that a trusted CA has signed is accepted.
     """
@@ -437,7 +473,9 @@ class Consistency(Section):
     and `stale` sends it to the broker that the client is connected to. With `freshest` or `stale`, the response can
     contain stale metadata.
     """
-    stall_limit_ms: Annotated[int, Whole(1, 300_000)] | None = 100
+    stall_limit_ms: Annotated[
+        Annotated[int, Whole(1, 300_000)] | None, NoBlank("give a limit", "to let records wait without this limit")
+    ] = 100
     """When the sidecar delays a request until brokers catch up with the metadata log, later requests on the same
     connection, such as produce and fetch requests, have to wait too. This key is the maximum delay of these later
     requests. If null, there is no limit.
@@ -502,7 +540,9 @@ class Admin(Section):
 
     bind: Address = HostPort("127.0.0.1", 9464)
     """Address of the HTTP server for the status page, the metrics and the health checks."""
-    token_file: File | None = None
+    token_file: Annotated[
+        File | None, NoBlank("name a file", "to serve the reports without a token", in_chart=True)
+    ] = None
     """File with the admin token, a secret that protects the sidecar's HTTP server. HTTP clients must send the secret as
     a bearer token. `/`, `/livez` and `/readyz` also work without the token, but `/readyz` then reports only whether the
     sidecar is ready.
@@ -529,7 +569,7 @@ class SidecarLogging(Logging):
     """Minimum severity of the log lines that are written. `debug` adds a line for each request that the sidecar delays
     or sends to another broker.
     """
-    audit_file: File | None = None
+    audit_file: Annotated[File | None, NoBlank("name a file", "to keep no audit log", in_chart=True)] = None
     """File for the audit log. This log records logins and metadata writes. It records a metadata read only if a broker
     has denied the read. If null, no audit log is written.
     """

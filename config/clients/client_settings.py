@@ -117,10 +117,7 @@ def _translate(properties: Mapping[str, Property], system: SystemProperties | No
         try:
             keys["bootstrap_servers"] = parse_servers(servers.value)
         except ValueError as error:
-            if servers.is_optional:
-                log.warning("%s", servers.fault(str(error)))
-            else:
-                settings.faults.append(servers.fault(str(error)))
+            settings.faults.append(servers.fault(str(error)))
     if protocol := settings.copy("protocol", "security.protocol"):
         if protocol.value.upper() in ("SSL", "SASL_SSL"):
             _stores(settings)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -17,22 +17,11 @@ from typing import Final
 import javaproperties
 
 from tidegate.config.clients import kcat_lines
-from tidegate.config.clients.system_properties import properties_in
 from tidegate.config.faults import ConfigError, Fault, printable
 from tidegate.config.files import Inline, read_text, read_unmarked, with_newlines
 from tidegate.config.redaction import HIDDEN, is_file_name, shown_key, shown_variable
 
 _BLANKS: Final = " \t\f\r\n"
-_OF_YAML: Final = re.compile(r"""[{\s]*["']?(cluster|cluster_id|security|protocol|ssl|sasl)["']?\s*:""")
-_PROPERTY: Final = re.compile(r"\s*(export |%[\w,-]+\.)?[\w.-]+\s*=|\w+\.[\w.]+[\s:]")
-_SECTION_OF_FRAMEWORK: Final = re.compile(r"""["']?(spring|quarkus|%[\w,-]+)(\.[\w.-]+)?["']?\s*:\s*([#&{].*)?$""")
-_SECTION_OF_ANY: Final = re.compile(r"""["']?(kafka|kafka-streams|mp)(\.[\w.-]+)?["']?\s*:\s*([#&{].*)?$""")
-_KEY_OF_FRAMEWORK: Final = re.compile(r"""["']?(spring|quarkus|mp|kafka)\.[\w.-]+["']?:\s""")
-_WORD_OF_FRAMEWORK: Final = re.compile(r"(?:^|\r)[ \t]*(%|(spring|quarkus|mp|kafka|kafka-streams)\.)", re.MULTILINE)
-_ASSIGNMENT: Final = re.compile(r"[%\w.,-]+\s*=")
-_OF_KAFKA: Final = re.compile(r"bootstrap([.-]?servers)?:|brokers:|security[.:]", re.IGNORECASE)
-_NEXT_DOCUMENT: Final = re.compile(r"[#!]---\s*")
-_JAVA_VARIABLES: Final = ("JAVA_OPTS", "JAVA_OPTS_APPEND", "JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
 _OF_JAVA: Final = re.compile(r"\s*(sasl\.jaas\.config|ssl\.truststore\.|config\.providers)")
 _OF_LIBRDKAFKA: Final = re.compile(
     r"\s*(sasl\.(username|password|mechanisms|oauthbearer\.method)|ssl\.(ca|certificate|key)\.(location|pem))\s*="
@@ -41,8 +30,7 @@ _OF_LIBRDKAFKA: Final = re.compile(
     r"|\s*ssl\.keystore\.password=(?:[^\\]|\\[^u])*+\\u(?![0-9a-fA-F]{4})"
 )
 _KEY_PASSWORDS: Final = ("ssl.key.password", "ssl.keystore.password")
-USE_ESCAPES: Final = "write each character that is not ASCII as an escape, such as \\u00eb"
-PROVIDER_VARIABLE: Final = re.compile(r"\$\{([^{}:]*):(?:([^{}:]*):)?([^{}]*)\}")
+_PROVIDER_VARIABLE: Final = re.compile(r"\$\{([^{}:]*):(?:([^{}:]*):)?([^{}]*)\}")
 """Matches a variable of a Kafka config provider, `${provider:[path:]key}` (KIP-297)."""
 _CONTINUATIONS_MAX: Final = 5000
 """The maximum number of continuation lines in a file, because javaproperties takes quadratic time for them. Even a file
@@ -59,7 +47,6 @@ class Property:
 
     Attributes:
         is_optional: the file is usable without this property, so an error in the property is only a warning.
-        doubt: the reason why the application may use a different value. See the package `frameworks`.
         jaas_entry: the entry of the JAAS file that the property is from. Error messages name this entry instead of
             `sasl.jaas.config`.
         other_readings: for the password of a private key, the values that other programs would parse from the same
@@ -71,7 +58,6 @@ class Property:
     key: str
     value: str = field(repr=False)
     is_optional: bool = False
-    doubt: Fault | None = None
     jaas_entry: str = ""
     other_readings: tuple[str, ...] = field(default=(), repr=False)
 
@@ -97,125 +83,26 @@ class Property:
         return Inline(place, self.value, [each for each in dict.fromkeys(others) if each and each != self.value])
 
 
-@dataclass(frozen=True, slots=True)
-class PropertiesFile:
-    """The name and the unparsed content of a configuration file of a Kafka client or of an application.
+def read_properties(content: bytes, name: str) -> dict[str, Property]:
+    """Parse the properties file of a Kafka client, and return the properties by key. If a key is repeated, the later
+    line wins.
 
-    The content is parsed later, because each application framework parses it in its own way. It has no byte order
-    mark (see `without_mark`).
-    """
-
-    content: bytes = field(repr=False)
-    name: str
-
-    @property
-    def may_be_of_application(self) -> bool:
-        """Whether the file's name or content suggests that it belongs to an application framework, such as Spring Boot
-        or Quarkus.
-        """
-        name = Path(self.name).name
-        has_key = _WORD_OF_FRAMEWORK.search(self.content.decode("latin-1")) is not None
-        return name.startswith("application") or has_key or is_yaml(self.content, name)
-
-    def of_client(self) -> dict[str, Property]:
-        """Parse the file as the properties file of a plain Kafka client, and return the properties by key.
-
-        No framework's rules are applied. If a key is repeated, the later line wins.
-
-        Raises:
-            ConfigError: the syntax is invalid.
-        """
-        lines = _lines(self.content, "utf-8")
-        if any(map(_OF_LIBRDKAFKA.match, lines)) and not any(map(_OF_JAVA.match, lines)):
-            found = _of_librdkafka(lines, self.name)
-        else:
-            found = _of_java(self.content, self.name, "latin-1")
-        # A file that sets only a key store may be for Java or for librdkafka, and they parse passwords differently.
-        for key in _KEY_PASSWORDS:
-            if (password := found.get(key)) and password.line:
-                found[key] = replace(password, other_readings=kcat_lines.readings(lines[password.line - 1]))
-        return found
-
-
-def are_properties(content: bytes, name: str = "") -> bool:
-    """Return True if the file configures a Kafka client or an application. Return False if the file seems to be
-    Tidegate's own YAML configuration.
-    """
-    lines = _lines(content, "latin-1")
-    if is_yaml(content, name) or any(map(_KEY_OF_FRAMEWORK.match, lines)):
-        return True
-    return any(map(_PROPERTY.match, lines)) and not any(map(_OF_YAML.match, lines))
-
-
-def is_yaml(content: bytes, name: str) -> bool:
-    """Return whether a file is the YAML configuration of an application, such as Spring's `application.yaml`.
-
-    The result is False for Tidegate's own YAML. An application's file may have keys with the same names as Tidegate's
-    keys.
-    """
-    lines = _lines(content, "latin-1")
-    is_named = name.endswith((".yaml", ".yml"))
-    has_section = any(map(_SECTION_OF_FRAMEWORK.match, lines))
-    # In YAML, the continuation lines of a quoted value need no indentation, and may look like properties.
-    if any(map(_ASSIGNMENT.match, lines)) and not (is_named and has_section):
-        return False
-    if has_section or (is_named and any(map(_KEY_OF_FRAMEWORK.match, lines))):
-        return not name.endswith(".properties") or any(line.startswith(" ") for line in lines)
-    has_kafka = any(map(_SECTION_OF_ANY.match, lines)) and any(map(_OF_KAFKA.search, lines))
-    is_ours = any(_OF_YAML.match(line) for line in lines if not line.startswith((" ", "\t")))
-    if is_named and re.match(r"application[.-]", name):
-        return has_kafka or not (is_ours or any(re.match(r"(bootstrap|security)\.", line) for line in lines))
-    return has_kafka and not is_ours
-
-
-def read_properties(content: bytes, name: str) -> PropertiesFile:
-    """Wrap a file's content and name in a `PropertiesFile`, without parsing the content. Call this only if
-    `are_properties` has returned True for the file.
-    """
-    return PropertiesFile(content, name)
-
-
-def java_documents(content: bytes, name: str, encoding: str) -> list[dict[str, Property]]:
-    """Parse a Java properties file, and return one dict of properties for each document. Spring divides a file into
-    documents with `#---` lines.
-
-    Whitespace at the end of a value is kept. `#---` is no separator if it follows a comment with the same comment
-    character, or if the next document begins with a comment.
+    Args:
+        content: the file's bytes, without a byte order mark (see `without_mark`).
 
     Raises:
         ConfigError: the syntax is invalid.
     """
-    text = with_newlines(content.decode(encoding, "replace"))
-    if text.count("\\\n") > _CONTINUATIONS_MAX:
-        raise ConfigError([Fault(name=name, reason=f"must have at most {_CONTINUATIONS_MAX} continuation lines")])
-    documents: list[dict[str, Property]] = [{}]
-    line, comment_sign = 1, ""
-    try:
-        for element in javaproperties.parse(text):
-            if not isinstance(element, javaproperties.Comment):
-                comment_sign = ""
-            elif _NEXT_DOCUMENT.fullmatch(element.source) and element.source[0] != comment_sign:
-                documents += [{}] if documents[-1] else []
-            else:
-                comment_sign = element.source.lstrip()[0]
-                if len(documents) > 1 and not documents[-1]:
-                    documents.pop()
-            if isinstance(element, javaproperties.KeyValue):
-                # To Java, all lines `export NAME=VALUE` have one key. Each is kept, so that none goes unnoticed.
-                key = f"export {line}" if element.key == "export" else element.key
-                documents[-1][key] = Property(source=name, line=line, key=element.key, value=element.value)
-            line += element.source.count("\n")
-    except javaproperties.InvalidUEscapeError:
-        reason = "has `\\u` without four hexadecimal digits; write `\\\\` for a backslash"
-        raise ConfigError([Fault(name=name, line=line, reason=reason)]) from None
-    return documents
-
-
-def java_options(environment: Mapping[str, str]) -> Iterator[Property]:
-    """Yield the Java system properties (`-Dname=value`) that are set in environment variables such as `JAVA_OPTS`."""
-    for variable in _JAVA_VARIABLES:
-        for each in properties_in(variable, environment):
-            yield Property(source=variable, line=None, key=each.name, value=each.value)
+    lines = lines_of(content, "utf-8")
+    if any(map(_OF_LIBRDKAFKA.match, lines)) and not any(map(_OF_JAVA.match, lines)):
+        found = _of_librdkafka(lines, name)
+    else:
+        found = _of_java(content, name, "latin-1")
+    # A file that sets only a key store may be for Java or for librdkafka, and they parse passwords differently.
+    for key in _KEY_PASSWORDS:
+        if (password := found.get(key)) and password.line:
+            found[key] = replace(password, other_readings=kcat_lines.readings(lines[password.line - 1]))
+    return found
 
 
 def provided(setting: Property, properties: Mapping[str, Property]) -> Property:
@@ -229,17 +116,17 @@ def provided(setting: Property, properties: Mapping[str, Property]) -> Property:
     """
 
     def replacement(variable: re.Match[str]) -> str:
-        found = provider_value(variable, setting, properties)
+        found = _provider_value(variable, setting, properties)
         return variable[0] if found is None else found
 
-    value = PROVIDER_VARIABLE.sub(replacement, setting.value)
+    value = _PROVIDER_VARIABLE.sub(replacement, setting.value)
     # If a secret still has surrounding spaces here, they were inside quotes, in sasl.jaas.config or in Python. So they
     # are kept.
     is_literal_secret = value == setting.value and setting.key.lower().endswith(("password", "secret"))
     return setting if is_literal_secret else replace(setting, value=value.strip(_BLANKS))
 
 
-def provider_value(variable: re.Match[str], setting: Property, properties: Mapping[str, Property]) -> str | None:
+def _provider_value(variable: re.Match[str], setting: Property, properties: Mapping[str, Property]) -> str | None:
     """Return the value of a variable such as `${env:NAME}`, where `env` names a Kafka config provider. Return None if
     this provider is not declared in `properties`.
 
@@ -296,7 +183,8 @@ def _look_up(provider: Property, path: str, key: str) -> str | None:
             raise ConfigError([provider.fault(reason)])
 
 
-def _lines(content: bytes, encoding: str) -> list[str]:
+def lines_of(content: bytes, encoding: str) -> list[str]:
+    """Decode the content of a file, and return its lines."""
     return with_newlines(content.decode(encoding, "replace")).split("\n")
 
 
@@ -306,5 +194,19 @@ def _of_librdkafka(lines: list[str], name: str) -> dict[str, Property]:
 
 
 def _of_java(content: bytes, name: str, encoding: str) -> dict[str, Property]:
-    settings = (each for document in java_documents(content, name, encoding) for each in document.items())
-    return {key: replace(each, value=each.value.strip(_BLANKS)) for key, each in settings}
+    text = with_newlines(content.decode(encoding, "replace"))
+    if text.count("\\\n") > _CONTINUATIONS_MAX:
+        raise ConfigError([Fault(name=name, reason=f"must have at most {_CONTINUATIONS_MAX} continuation lines")])
+    found: dict[str, Property] = {}
+    line = 1
+    try:
+        for element in javaproperties.parse(text):
+            if isinstance(element, javaproperties.KeyValue):
+                # To Java, all lines `export NAME=VALUE` have one key. Each is kept, so that none goes unnoticed.
+                key = f"export {line}" if element.key == "export" else element.key
+                found[key] = Property(source=name, line=line, key=element.key, value=element.value.strip(_BLANKS))
+            line += element.source.count("\n")
+    except javaproperties.InvalidUEscapeError:
+        reason = "has `\\u` without four hexadecimal digits; write `\\\\` for a backslash"
+        raise ConfigError([Fault(name=name, line=line, reason=reason)]) from None
+    return found

@@ -80,12 +80,12 @@ def system_properties(environment: Mapping[str, str] = os.environ) -> SystemProp
     found: dict[str, SystemProperty] = {}
     for variable in _VARIABLES:
         if variable != "JAVA_DEBUG_OPTS" or environment.get("KAFKA_DEBUG"):
-            for each in properties_in(variable, environment):
+            for each in _properties_in(variable, environment):
                 found[each.name] = each._replace(overridden=found.get(each.name))
     return found
 
 
-def properties_in(variable: str, environment: Mapping[str, str]) -> Iterator[SystemProperty]:
+def _properties_in(variable: str, environment: Mapping[str, str]) -> Iterator[SystemProperty]:
     """Yield the `-Dname=value` options that one environment variable contains."""
     try:
         words = shlex.split(environment.get(variable, ""))

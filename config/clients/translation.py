@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from tidegate.config.clients.client_options import is_option_of, is_without_effect, why_not_followed
 from tidegate.config.clients.jaas import explain_no_break_space
-from tidegate.config.clients.properties import USE_ESCAPES, Property, provided
+from tidegate.config.clients.properties import Property, provided
 from tidegate.config.clients.system_properties import SystemProperties, SystemProperty
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.files import NOT_DECODED, DefaultTrustStore
@@ -46,7 +46,10 @@ def as_path(setting: Property) -> str:
     saved as UTF-8. The error "No such file" would not name that cause.
     """
     if setting.line is not None and _GARBLED.search(setting.value):
-        reason = f"is read as ISO 8859-1, as Java reads it; use a path in ASCII, or {USE_ESCAPES}"
+        reason = (
+            "is read as ISO 8859-1, as Java reads it; use a path in ASCII, or write each character that is not ASCII "
+            "as an escape, such as \\u00eb"
+        )
         raise ConfigError([setting.fault(reason)])
     return setting.value
 

@@ -2,18 +2,19 @@
 
 `values.schema.json` refuses a `config` that would stop the next pod, and nothing that `tidegate check` accepts. So it
 is more lenient than `tidegate schema`, which shows editors one spelling of today's keys. `keys.json` tells the
-templates which keys are reloadable, and which values the chart has.
+templates which keys are reloadable, which keys must not be null, and which values the chart has.
 """
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeAlias, get_origin
 
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
+from tidegate.config.blanks import mark_of
 from tidegate.config.changes import is_reloadable
 from tidegate.config.keys import ANY, Key, Pattern, keys_of
 from tidegate.config.sidecar import SidecarConfig
@@ -46,9 +47,24 @@ def files() -> dict[str, str]:
     paths = ("".join(r"\.[0-9]+" if part == ANY else rf"\.{part}" for part in pattern) for pattern in reloadable)
     keys = {
         "reloadable": f"^({'|'.join(paths)})$",
+        "blanks": list(_blanks()),
         "values": {"": names, **{name: list(values[name]) for name in ("serviceAccount", "networkPolicy")}},
     }
     return {"values.schema.json": _json(schema), "keys.json": _json(keys)}
+
+
+def _blanks() -> Iterator[Schema]:
+    """Yields a rule for each key that the chart refuses as null. `tidegate.refuseBlanks` explains the fields."""
+    for key in KEYS.values():
+        mark = None if key.is_section else mark_of(KEYS[key.pattern[:-1]].kind, key.pattern[-1])
+        if mark is None or not mark.in_chart:
+            continue
+        # Helm cannot see the sidecar's variables, so a variable may have any value. The scheme of a URL is certain.
+        patterns = {each.path_for(key.pattern): rf"(?i){each.pattern}|^[^:]*\$\{{" for each in mark.if_any}
+        conditions = {".".join(map(str, path)): pattern for path, pattern in patterns.items() if path}
+        if conditions or not mark.if_any:
+            remedy = f"{mark.remedy}, or leave the key out {mark.effect}"
+            yield {"key": ".".join(key.pattern), "ifAny": conditions, "remedy": remedy}
 
 
 def _json(value: object) -> str:

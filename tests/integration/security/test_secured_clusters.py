@@ -244,8 +244,7 @@ def test_a_passing_fault_of_the_issuer(fault, secured, issuer, write, java):
     assert set(issuer.bodies) == {"grant_type=client_credentials&scope=read%20write"}
 
 
-def test_files_of_strimzis_handler_and_of_frameworks(secured, write, monkeypatch):
-    monkeypatch.setenv("QUARKUS_PROFILE", "prod")
+def test_file_of_strimzis_handler(secured, write):
     strimzi = (
         "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class="
         "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler\n"
@@ -253,11 +252,7 @@ def test_files_of_strimzis_handler_and_of_frameworks(secured, write, monkeypatch
         'oauth.client.secret="alice-secret" oauth.token.endpoint.uri="https://login.example/token" '
         'oauth.audience="kafka" oauth.http.retries="3" oauth.http.retry.pause.millis="500";'
     )
-    for text, prefix in ((strimzi, ""), (STARTS["scram"], "spring.kafka.properties."), (STARTS["jks"], "%prod.kafka.")):
-        file = write(text)
-        prefixed = re.sub("(?m)^(?=.)", prefix, file.read_text())
-        file.write_text(prefixed.replace("properties.bootstrap.servers", "bootstrap-servers"))
-        assert list(tidegate.wait(command_config=file).brokers) == [1]
+    assert list(tidegate.wait(command_config=write(strimzi)).brokers) == [1]
 
 
 def test_a_role_of_iam(secured, write, monkeypatch):

@@ -33,7 +33,7 @@ def check(folder, name, text):
 @pytest.mark.parametrize(
     ("name", "text", "understood"),
     [
-        ("application.properties", "spring.kafka.security.protocol=PLAINTEXT\n", NOTHING),
+        ("application.properties", "security.protocol=PLAINTEXT\n", NOTHING),
         ("a.properties", "bootstrap.servers=localhost\n", "1 broker, PLAINTEXT, no login"),
         ("a.properties", f"security.protocol=SSL\n{CERTIFICATE}", "no brokers, SSL, login with a client certificate"),
         ("a.properties", f"security.protocol=PLAINTEXT\n{LOGIN}{CERTIFICATE}", NOTHING),
@@ -95,16 +95,7 @@ def test_tls_prefix_without_protocol_warns(tmp_path, caplog, protocol, warns):
     assert ("connections are in plaintext" in caplog.text + result.stderr) == warns
 
 
-AKHQ = """akhq:
-  connections:
-    {name}:
-      properties:
-        bootstrap.servers: "broker:9093"
-        security.protocol: {protocol}
-        sasl.jaas.config: Module required password="hunter2";
-"""
-SECURE_AKHQ = AKHQ.format(name="prod", protocol="SASL_SSL")
-OWN_BROKERS = "spring.kafka.bootstrap-servers=a:1\n"
+PLAINTEXT = "security.protocol=PLAINTEXT\n"
 
 
 def warned_lines(caplog):
@@ -115,42 +106,39 @@ def warned_lines(caplog):
 @pytest.mark.parametrize(
     ("name", "text", "lines"),
     [
-        ("application.yml", SECURE_AKHQ, [6]),
-        ("application.yml", SECURE_AKHQ.replace("\n", "\r\n"), [6]),
-        ("application.yml", f"micronaut:\n  server.port: 1\n{SECURE_AKHQ}", [8]),
-        ("application.yml", f"{SECURE_AKHQ}    test:\n      security:\n        protocol: ssl\n", [6, 10]),
-        ("application.yml", f"a: 1\na: 2\n{SECURE_AKHQ}", [8]),
-        ("application.yml", AKHQ.format(name="prod", protocol="${UNSET_PROTOCOL:SSL}"), [6]),
-        ("application.yml", AKHQ.format(name="prod", protocol="${BROKERS_PROTOCOL}"), [6]),
-        ("application.yml", AKHQ.format(name="prod", protocol="${UNSET_SSL_PROTOCOL:PLAINTEXT}"), []),
-        ("application.yml", AKHQ.format(name="prod", protocol="PLAINTEXT"), []),
-        ("application.yml", "ui:\n  clusters:\n    - name: a\n      securityProtocol: SASL_PLAINTEXT\n", [4]),
-        ("application.properties", f"{OWN_BROKERS}events.security-protocol=SSL\n", [2]),
-        ("application.properties", f"{OWN_BROKERS}audit.kafka.security.protocol=SSL\n", [2]),
-        ("application.properties", f"{OWN_BROKERS}java.naming.security.protocol=ssl\n", []),
-        ("application.properties", "spring.kafka.security.protocol=SSL\nevents.security.protocol=SSL\n", []),
-        ("application.properties", "quarkus.http.port=1\n%stage.kafka.security.protocol=SSL\n", [2]),
+        ("a.properties", f"{PLAINTEXT}events.security-protocol=SSL\nb.securityProtocol=sasl_plaintext\n", [2, 3]),
+        ("a.properties", f"{PLAINTEXT}java.naming.security.protocol=ssl\n", []),
+        ("a.properties", f"{PLAINTEXT}producer.security.protocol=PLAINTEXT\n", []),
+        ("a.properties", "security.protocol=SSL\nevents.security.protocol=SSL\n", []),
+        ("mm2.properties", f"clusters=a,b\r\n{PLAINTEXT}b.security.protocol=SASL_SSL\r\n", [3]),
         ("connect.properties", "security.protocol=PLAINTEXT\nproducer.security.protocol=SSL\n", [2]),
         ("kcat.conf", "security.protocol=PLAINTEXT\nsasl.password=\\u\nold.security.protocol=SSL\n", [3]),
     ],
 )
-def test_unused_protocol_warns_once_with_its_line(tmp_path, caplog, monkeypatch, name, text, lines):
-    monkeypatch.setenv("BROKERS_PROTOCOL", "SASL_SSL")
+def test_unused_protocol_warns_once_with_its_line(tmp_path, caplog, name, text, lines):
     result = check(tmp_path, name, text)
-    # AKHQ's own prefixes and an inactive profile leave the sidecar without brokers and without a protocol.
-    has_settings = text.startswith(("spring.kafka.", "security.protocol"))
-    assert (result.exit_code, warned_lines(caplog)) == (0 if has_settings else 2, lines)
+    assert (result.exit_code, warned_lines(caplog)) == (0, lines)
+
+
+def test_other_commands_do_not_warn_of_the_protocol_of_a_second_cluster(tmp_path, caplog):
+    (tmp_path / "a.properties").write_text(f"{PLAINTEXT}events.security.protocol=SSL\n")
+    from_arguments(bootstrap="broker", command_config=tmp_path / "a.properties")
+    assert warned_lines(caplog) == []
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "lines"),
+    ("name", "text"),
     [
-        ("application.yml", SECURE_AKHQ, [6]),
-        ("application.properties", f"{OWN_BROKERS}events.security-protocol=SSL\n", []),
-        ("application.properties", "quarkus.http.port=1\n%stage.kafka.security.protocol=SSL\n", []),
+        ("application.properties", "spring.kafka.bootstrap-servers=a:1\nspring.config.import=configserver:\n"),
+        ("application.properties", "%prod.kafka.bootstrap.servers=a:1\n"),
+        ("a.properties", "bootstrap.servers=@servers@\n"),
+        ("a.properties", "client.id=a\n"),
+        ("sidecar.yaml", "cluster: {command_config: login.properties}\n"),
     ],
 )
-def test_other_commands_warn_only_if_the_file_told_nothing(tmp_path, caplog, name, text, lines):
-    (tmp_path / name).write_text(text)
-    from_arguments(bootstrap="broker", command_config=tmp_path / name)
-    assert warned_lines(caplog) == lines
+def test_does_not_advise_the_option_bootstrap_that_it_lacks(tmp_path, monkeypatch, name, text):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "login.properties").write_text(PLAINTEXT)
+    result = check(tmp_path, name, text)
+    assert result.exit_code == 2
+    assert "--bootstrap" not in result.stderr

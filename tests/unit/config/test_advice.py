@@ -48,19 +48,18 @@ def test_options_without_a_file():
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "setting", "section"),
+    ("name", "text", "setting"),
     [
-        ("a.properties", PROPERTIES, "ssl.truststore.location or ssl.ca.location", ""),
-        ("application.properties", f"spring.kafka.{PROPERTIES}", "ssl.truststore.location", "Kafka's settings in "),
-        ("a.yaml", "protocol: SSL", "ssl.ca_file", ""),
-        ("a.yaml", "security: {protocol: SSL}", "security.ssl.ca_file", ""),
-        ("a.yaml", "cluster: {security: {protocol: SSL}}", "cluster.security.ssl.ca_file", ""),
-        ("a.yaml", "cluster: {bootstrap_servers: a}", "cluster.security.ssl.ca_file", ""),
+        ("a.properties", PROPERTIES, "ssl.truststore.location or ssl.ca.location"),
+        ("a.yaml", "protocol: SSL", "ssl.ca_file"),
+        ("a.yaml", "security: {protocol: SSL}", "security.ssl.ca_file"),
+        ("a.yaml", "cluster: {security: {protocol: SSL}}", "cluster.security.ssl.ca_file"),
+        ("a.yaml", "cluster: {bootstrap_servers: a}", "cluster.security.ssl.ca_file"),
     ],
 )
-def test_command_config_in_its_own_form(write, name, text, setting, section):
+def test_command_config_in_its_own_form(write, name, text, setting):
     file = write(text, name)
-    expected = f"add the certificate of its CA to {setting} in {section}the file of"
+    expected = f"add the certificate of its CA to {setting} in the file of"
     assert of_options(file).trust_authority() == f"{expected} --command-config"
     assert of_python(command_config=file).trust_authority() == f"{expected} the argument command_config"
 

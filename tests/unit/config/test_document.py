@@ -148,6 +148,13 @@ def test_alias_bomb_is_rejected() -> None:
     assert len(document.faults) == 39 * 9
 
 
+def test_search_for_mistake_is_limited() -> None:
+    """The first line looks like a mistake, but is too far from the place where the parser fails."""
+    long_lines = "".join(f"a{number}: {'x' * 4000}\n" for number in range(8))
+    (fault,) = read(f"b: from-'90\n{long_lines}]").faults
+    assert fault.line == 10
+
+
 def test_control_characters_in_keys_are_not_printed() -> None:
     assert faults('"a\\e[31m": ${GONE}') == ["f.yaml:1: ...: environment variable GONE is not set"]
 

@@ -1,4 +1,4 @@
-"""The documented login options of four client libraries, and the files of two frameworks: none is dropped silently."""
+"""The documented login options of four client libraries: none is dropped silently."""
 
 from pathlib import Path
 
@@ -25,7 +25,6 @@ MSK = f"{SASL}AWS_MSK_IAM\nsasl.jaas.config=a.IAMLoginModule required awsRoleArn
 LOGIN = 'a.PlainLoginModule required username="app" password="{}";'
 PLAIN = f"{SASL}PLAIN\nsasl.jaas.config={LOGIN}\n"
 PROVIDER = "config.providers=p\nconfig.providers.p.class=a.{}ConfigProvider\nconfig.providers.p.param."
-BINDER = "spring.cloud.stream.kafka.binder."
 SECRET = Inline("", "hunter2")
 
 
@@ -150,14 +149,6 @@ def test_refused_with_its_own_reason(text, option):
         (STRIMZI, "oauth.include.accept.header='false'", "use sasl.token_command"),
         (STRIMZI, "oauth.client.secret='a+b'", "set sasl.oauthbearer.header.urlencode=true"),
         (MSK, "awsProfileName='ops'", "leave awsProfileName out"),
-        ("spring.kafka.ssl.trust-store-location=classpath:a", "", "set security.protocol"),
-        ("spring.kafka.bootstrap-servers=${NOT_SET}", "", "has a value for ${NOT_SET}"),
-        ("kafka.bootstrap.servers=@servers@", "", "must have a host name"),
-        (
-            "spring.kafka.properties.security.protocol=PLAINTEXT\nspring.kafka.producer.security.protocol=SSL",
-            "spring.kafka.producer.ssl.trust-store-location=file:ca.jks",
-            "its own file",
-        ),
     ],
 )
 def test_doubtful_with_one_warning(text, option, remedy, caplog):
@@ -215,82 +206,8 @@ def test_a_provider_reads_only_what_it_is_allowed_to(tmp_path):
             read(text + forbidding)
 
 
-def prefixed(prefix, written="hunter2"):
-    return "".join(f"{prefix}{line}\n" for line in PLAIN.format(written).splitlines())
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        "spring.kafka.bootstrap-servers=a:1,b:2\nserver.ssl.key-store=x\n" + prefixed("spring.kafka.properties."),
-        "spring.kafka.bootstrapServers[0]=a:1\nspring.kafka.bootstrapServers[1]=${NOT_SET:b:2}\n"
-        + prefixed("spring.kafka.producer.properties.", "${kafka.password}"),
-        "spring.kafka.consumer.bootstrap-servers=a:1,b:2\nspring.kafka.security.protocol=SASL_SSL\n"
-        "spring.kafka.properties[sasl.mechanism]=PLAIN\nspring.kafka.jaas.enabled=true\n"
-        "spring.kafka.jaas.login-module=a.PlainLoginModule\nspring.kafka.jaas.options.username=app\n"
-        "spring.kafka.jaas.options.password=${NOT_SET:${KAFKA_PASSWORD}}",
-        f"spring.kafka.bootstrap-servers=a:1,b:2\n{prefixed('spring.kafka.properties.')}#---\n"
-        "spring.config.activate.on-profile=test\nspring.kafka.properties.security.protocol=PLAINTEXT",
-        "spring:\n  kafka:\n    bootstrap-servers: [a:1, b:2]\n    security:\n      protocol: SASL_SSL\n"
-        "    properties:\n      sasl.mechanism: PLAIN\n"
-        f"      '[sasl.jaas.config]': >\n        {LOGIN.format('hunter2')}",
-        "spring.cloud.stream.kafka.binder.brokers=a:1,b:2\n"
-        + prefixed("spring.cloud.stream.kafka.binder.configuration."),
-        f"{BINDER}brokers=${{NOT_SET:a}},b:2\n{BINDER}defaultBrokerPort=1\n{BINDER}configuration.sasl.mechanism=PLAIN\n"
-        f"{BINDER}configuration[security.protocol]=SASL_SSL\n{BINDER}jaas.loginModule=a.PlainLoginModule\n"
-        f"{BINDER}jaas.options.username=app\n{BINDER}jaas.options.password=${{KAFKA_PASSWORD}}",
-        "spring.kafka.bootstrap-servers=a:1,b:2\nkafka.ssl.enabled=true\nkafka.bootstrap-servers=other:1\n"
-        + prefixed("spring.kafka.properties."),
-        f"{BINDER}brokers=a:1,b:2\n" + prefixed(f"{BINDER}consumerProperties."),
-        f"{BINDER}brokers=a:1,b:2\n" + prefixed(f"{BINDER}producer-properties."),
-        "quarkus.kafka-streams.bootstrap-servers=a:1,b:2\n"
-        + prefixed("quarkus.kafka-streams.").replace("jaas.config", "jaas-config")
-        + "quarkus.kafka-streams.sasl.login-refresh-buffer=5M\nquarkus.kafka-streams.ssl.keymanager-algorithm=PKIX",
-        "kafka.bootstrap-servers=a:1,b:2\n" + prefixed("kafka.").replace("security.protocol", "security-protocol"),
-        "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("kafka.", "${KAFKA_PASSWORD}"),
-        "quarkus.profile=prod\n%prod.kafka.bootstrap.servers=a:1,b:2\n%dev.kafka.security.protocol=PLAINTEXT\n"
-        + prefixed("%prod.kafka."),
-        "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("mp.messaging.connector.smallrye-kafka."),
-        "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("mp.messaging.outgoing.orders."),
-    ],
-)
-def test_a_frameworks_file_is_the_same_settings_without_the_prefix(text, caplog):
-    assert read(text, bootstrap=None) == read(PLAIN.format("hunter2"), bootstrap="a:1,b:2")
-    assert caplog.messages == []
-
-
-def test_springs_names_of_stores():
-    ssl = "spring.kafka.security.protocol=SSL\nspring.kafka.ssl."
-    keys = read(f"{ssl}trust-store-location=file:/ca.jks\nspring.kafka.ssl.trustStorePassword=hunter2")
-    assert (keys["ca_file"], keys["ca_password_file"]) == (Path("/ca.jks"), SECRET)
-    for setting, reason in (
-        ("key-store-location=classpath:a.jks", "f:2: ssl.keystore.location: is on the application's class path"),
-        ("bundle=kafka", "f:2: ssl.bundle: refers to the framework's own stores"),
-        ("key-password=${a}\na=${a}${a}", "f:2: ssl.key.password: has placeholders that refer to each other"),
-    ):
-        with pytest.raises(ConfigError, match=reason):
-            read(ssl + setting)
-
-
-def test_quarkus_names_with_dashes():
-    ssl = "quarkus.kafka-streams.security.protocol=SSL\nquarkus.kafka-streams.ssl."
-    assert read(f"{ssl}endpoint-identification-algorithm=")["verify_hostname"] is False
-    assert read(f"{ssl}enabled-protocols=TLSv1.3")["min_version"] == "TLSv1.3"
-    with pytest.raises(ConfigError, match="refers to the framework's own stores"):
-        read("kafka.security.protocol=SSL\nkafka.tls-configuration-name=kafka")
-
-
-def test_a_login_module_that_is_not_in_use_needs_no_values():
-    jaas = f"{BINDER}jaas.login-module=${{MODULE:a}}\n{BINDER}jaas.options.password=${{NOT_SET}}"
-    assert read(f"bootstrap.servers=a:1\n{jaas}")["protocol"] == "PLAINTEXT"
-    with pytest.raises(ConfigError, match="NOT_SET"):
-        read(f"{BINDER}configuration.security.protocol=SASL_SSL\n{jaas}")
-
-
 def test_kafkas_own_names_come_before_a_prefix():
-    assert read("security.protocol=SSL\n" + prefixed("kafka."))["protocol"] == "SSL"
-    assert read("security.protocol=SSL\nspring.config.activate.on-profile=a\n%prod.ssl.b=c")["protocol"] == "SSL"
-    assert read("bootstrap.servers=a:1\n%prod.bootstrap.servers=b:2", bootstrap=None)["servers"] == "a:1"
+    assert read("security.protocol=SSL\nkafka.security.protocol=SASL_SSL")["protocol"] == "SSL"
 
 
 def test_a_start_waits_longer_for_an_issuer_that_is_given_longer():

@@ -37,8 +37,6 @@ FILES = {
     "JAAS": f"{SASL}PLAIN\nsasl.jaas.config=a.PlainLoginModule required username='a' \\\n  password<>;\n",
     "OAuth": f"{OAUTH}sasl.oauthbearer.client.id=a\nsasl.oauthbearer.client.secret<>\n",
     "Strimzi": f"{SASL}OAUTHBEARER\nsasl.jaas.config=a.OAuthBearerLoginModule required oauth.access.token.location<>;",
-    "Spring": "spring.kafka.security.protocol=SSL\nspring.kafka.ssl.key-password<>\n",
-    "Spring's YAML": "spring:\n  kafka:\n    security.protocol: SSL\n    ssl:\n      key-password<>\n",
     "YAML": f"{CLUSTER}    sasl:\n      mechanism: PLAIN\n      username: a\n      password_file<>\n",
     "YAML in braces": f"{CLUSTER}    sasl: {{mechanism: PLAIN, username: a, password<>}}\n",
     "token": f"{CLUSTER}    sasl: {{mechanism: OAUTHBEARER, token_file<>}}\n",

@@ -19,13 +19,13 @@ async def test_reload_after_an_installation(tmp_path, monkeypatch):
     installed = tmp_path / "tidegate"
     shutil.copytree(Path(tidegate.__file__).parent, installed, ignore=shutil.ignore_patterns("backend"))
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    properties = tmp_path / "application.properties"
-    properties.write_text("spring.kafka.security.protocol=PLAINTEXT\n")
+    properties = tmp_path / "client.properties"
+    properties.write_text("security.protocol=PLAINTEXT\n")
     async with FakeCluster() as cluster:
         with await asyncio.to_thread(SidecarProcess, str(cluster.brokers[1].address)) as sidecar:
             for file in installed.rglob("*.py"):
                 file.write_text("raise ImportError('this is the next version')")
-            shutil.rmtree(installed / "config/frameworks")
+            shutil.rmtree(installed / "config/clients")
             change(sidecar, "cluster", command_config=str(properties))
             os.kill(sidecar.pid, signal.SIGHUP)
             assert "applied: cluster.command_config" in await asyncio.to_thread(sidecar.wait_for_line, "applied|ERROR")

@@ -9,6 +9,44 @@
 {{- toYaml $config }}
 {{- end }}
 
+{{- /*
+Fails if a key of `config` is null, and the sidecar would refuse a blank there. Helm turns a blank into null, which the
+sidecar would take as the wish to switch the protection off. Each rule in keys.json has the path of a `key`, with `*` for
+a listener's index. If it has conditions in `ifAny`, one of these other keys must match its regular expression.
+*/ -}}
+{{- define "tidegate.refuseBlanks" -}}
+{{- $values := dict }}
+{{- include "tidegate.flatten" (list $values "config" .Values.config) }}
+{{- $rules := (.Files.Get "keys.json" | fromJson).blanks }}
+{{- range $path, $value := $values }}
+{{- $index := regexFind "[0-9]+" $path }}
+{{- range $rule := $rules }}
+{{- if and (kindIs "invalid" $value) (eq $path (print "config." $rule.key | replace "*" $index)) }}
+{{- $refused := empty $rule.ifAny }}
+{{- range $key, $pattern := $rule.ifAny }}
+{{- $other := get $values (print "config." $key | replace "*" $index) | include "tidegate.name" }}
+{{- if regexMatch $pattern $other }}{{ $refused = true }}{{ end }}
+{{- end }}
+{{- if $refused }}{{ fail (printf "%s is blank or null, which Helm cannot tell apart; %s" $path $rule.remedy) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Takes a mapping, a path and its value. Puts each scalar below the path into the mapping, under its dotted path. */ -}}
+{{- define "tidegate.flatten" -}}
+{{- $values := index . 0 }}
+{{- $path := index . 1 }}
+{{- $value := index . 2 }}
+{{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
+{{- range $key, $below := $value }}
+{{- include "tidegate.flatten" (list $values (printf "%s.%v" $path $key) $below) }}
+{{- end }}
+{{- else }}
+{{- $_ := set $values $path $value }}
+{{- end }}
+{{- end }}
+
 {{- /* Whether the brokers in the file `command_config` take precedence. The chart's default brokers then apply only if that file names none. */ -}}
 {{- define "tidegate.prefersFileBrokers" -}}
 {{- $cluster := .Values.config.cluster | default dict }}

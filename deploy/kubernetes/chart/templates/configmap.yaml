@@ -1,4 +1,5 @@
 {{- /* The configuration for pods that mount `tidegate.volume`, such as the pods of Jobs. Other pods have it in an annotation. */ -}}
+{{- include "tidegate.refuseBlanks" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -67,7 +67,6 @@ def read(properties=PLAIN, jaas=LOGIN, encoding="utf-8"):
         (f"{SASL}AWS_MSK_IAM", {"aws_profile": "orders"}),
         (f"{SASL}GSSAPI", {"kerberos_keytab_file": Path("/home/app/app.keytab"), "kerberos_service_name": "bus"}),
         ("security.protocol=SASL_SSL", {"mechanism": "GSSAPI", "kerberos_principal": "app@A"}),
-        ("spring.kafka.security.protocol=SASL_SSL\nspring.kafka.properties.sasl.mechanism=PLAIN", {"username": "app"}),
     ],
 )
 def test_each_mechanism(properties, expected, caplog):

@@ -110,6 +110,18 @@ async def test_it_keeps_serving_if_the_configuration_is_not_accepted(sidecar):
 
 @pytest.mark.slow
 @pytest.mark.ci
+async def test_it_keeps_serving_if_a_reload_or_an_upgrade_meets_an_applications_file(sidecar, tmp_path):
+    (tmp_path / "application.properties").write_text("spring.kafka.security.protocol=PLAINTEXT\n")
+    async with await RawConnection.open(sidecar.bootstrap) as client:
+        change(sidecar, "cluster", command_config=str(tmp_path / "application.properties"))
+        os.kill(sidecar.pid, signal.SIGHUP)
+        await asyncio.to_thread(sidecar.wait_for_line, "reload failed.*looks like an application's")
+        assert "looks like an application's" in await upgraded(sidecar, "upgrade failed, the running version keeps")
+        assert await client.api_versions()
+
+
+@pytest.mark.slow
+@pytest.mark.ci
 @pytest.mark.parametrize("signum", [signal.SIGHUP, signal.SIGUSR2, signal.SIGTERM])
 async def test_signals_during_an_upgrade_do_not_kill_the_process(sidecar, signum):
     await upgraded(sidecar, "upgrading to tidegate")

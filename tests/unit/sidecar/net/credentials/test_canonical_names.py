@@ -100,10 +100,8 @@ async def test_principal_of_either_name(name, also_in_kdc, tmp_path, monkeypatch
     assert logins[0] == (f"app@{REALM}", f"kafka/{name}@{REALM}")
 
 
-@pytest.mark.parametrize("prefix", ["", "kafka.", "spring.kafka.properties.", "spring.kafka.consumer.properties."])
-def test_setting_in_applications_file(prefix, caplog):
-    common = prefix.replace("consumer.", "")
-    Path(FILE).write_text(f"{common}security.protocol=SSL\n{prefix}{LOOKUP}")
+def test_setting_in_clients_file(caplog):
+    Path(FILE).write_text(f"security.protocol=SSL\n{LOOKUP}")
     assert load_cluster("a", FILE).security.uses_canonical_names
     assert caplog.messages == []
 
