@@ -128,7 +128,7 @@ def test_schema_refuses_misspelt_keys_and_words_and_numbers_out_of_range():
 @pytest.mark.ci
 def test_helm_passes_on_the_configurations_of_the_last_release(file, tmp_path):
     text = re.sub(r"\$\{\w+\}", "kafka:9092", (ROOT / file).read_text())
-    # The chart refuses these two keys as null. The example has `admin.token_file` two spaces deep.
+    # The chart refuses null for `admin.token_file` and `logging.audit_file`.
     text = re.sub(r"(?m)^  (token_file|audit_file): null.*", "", text)
     (tmp_path / "values.yaml").write_text(yaml.safe_dump({"config": yaml.safe_load(text), "global": {"a": 1}}))
     found = manifests(helm("template", "a", "chart", "-f", str(tmp_path / "values.yaml")))

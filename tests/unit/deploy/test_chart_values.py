@@ -145,7 +145,8 @@ RENAMED = {"name": "admin", "items": [{"key": "bearer", "path": "token"}]}
     ],
 )
 def test_the_pod_monitor_sends_the_admin_token_if_its_secret_is_certain(file, secrets, sent, tmp_path):
-    found = rendered(tmp_path, {"podMonitor": True, "secrets": secrets, "config": {"admin": {"token_file": file}}})
+    admin = {"token_file": file} if file else {}
+    found = rendered(tmp_path, {"podMonitor": True, "secrets": secrets, "config": {"admin": admin}})
     (endpoint,) = found["PodMonitor"]["spec"]["podMetricsEndpoints"]
     assert endpoint.get("authorization") == (sent and {"credentials": sent})
 
