@@ -196,7 +196,6 @@ def run(
         wait_timeout_ms=wait_timeout_ms,
         identity=identity,
         address_map=address_map,
-        command=command,
     )
 
     if command:
@@ -207,7 +206,7 @@ def run(
 
         def configure(free: Addresses) -> SidecarConfig:
             if config_file is not None:
-                return with_addresses(load_for_server(partial(load_sidecar, command=command), config_file), free)
+                return with_addresses(load_for_server(load_sidecar, config_file), free)
             return from_options(
                 listen=listen or str(free.bind),
                 node_ports=node_ports or str(free.node_ports),

@@ -93,7 +93,7 @@ class ChildArguments:
         if self.security or self.command_config is None or not os.path.isfile(self.command_config):
             return False
         try:
-            return "bootstrap_servers" not in read_command_config(self.command_config, needs_servers=False)
+            return "bootstrap_servers" not in read_command_config(self.command_config)
         except ConfigError:
             return False
 
