@@ -42,7 +42,7 @@ _ISSUER_HOSTNAME_CHECK: Final = _Setting(
 _AWS_REGION: Final = _Setting("sasl.aws_region")
 
 _EXTEND_DEFAULT_STORE: Final = "add its CA to the store in -Djavax.net.ssl.trustStore, which replaces the system's CAs"
-_TRUST_ITSELF: Final = "add this certificate itself, not that of a CA with the same subject, to"
+_TRUST_ITSELF: Final = "a CA with the same subject cannot vouch for it, so add this certificate itself to"
 _COMMAND_CONFIG: Final = {
     "config": "cluster.command_config",
     "options": "--command-config",

@@ -80,6 +80,11 @@ The login takes several requests, and MIT's library waits 10 s for the hanging K
 """
 _ONE_IF_EMPTY = BeforeValidator(lambda sections: [{}] if sections is None else sections)
 _TLS_TO_BROKERS = Matches("cluster.security.protocol", "SSL")
+_NO_BLANK_KERBEROS = NoBlank(
+    "name it",
+    "to log in as the principal of the default ticket cache",
+    only_if=lambda sasl: sasl.mechanism == "GSSAPI" and not (sasl.kerberos_principal or sasl.kerberos_ticket_cache),
+)
 
 
 def _no_blank_aws_identity(remedy: str) -> NoBlank:
@@ -138,7 +143,12 @@ class Ssl(Section):
     """Whether a broker's certificate must match its host name."""
     min_version: Annotated[Literal["TLSv1.2", "TLSv1.3"], ANY_CASE] = "TLSv1.2"
     """Oldest accepted version of TLS."""
-    cipher_suites: Annotated[tuple[CipherSuite, ...], Entries(0, 100), SPLIT_AT_COMMAS] = ()
+    cipher_suites: Annotated[
+        tuple[CipherSuite, ...],
+        Entries(0, 100),
+        SPLIT_AT_COMMAS,
+        NoBlank("name the suites", "to accept the default suites", (_TLS_TO_BROKERS, Matches("cert_file"))),
+    ] = ()
     """Accepted cipher suites of TLS 1.2, by their OpenSSL names. If the list is empty, the default cipher suites are
     accepted.
     """
@@ -225,11 +235,11 @@ class Sasl(Section):
     """Kerberos principal that the sidecar uses to log in. Required if you set `kerberos_keytab_file`. If null, the
     sidecar uses the principal in the Kerberos ticket cache.
     """
-    kerberos_keytab_file: File | None = None
+    kerberos_keytab_file: Annotated[File | None, _NO_BLANK_KERBEROS] = None
     """Kerberos keytab with the key of `kerberos_principal`. The sidecar reads the file again for every ticket renewal.
     If null, tickets come from a ticket cache.
     """
-    kerberos_ticket_cache: Text | None = None
+    kerberos_ticket_cache: Annotated[Text | None, _NO_BLANK_KERBEROS] = None
     """Name of a Kerberos ticket cache that `kinit` has filled. Write the name as in the environment variable
     `KRB5CCNAME`. If null, the default cache is used.
     """

@@ -106,10 +106,19 @@ def _refuse_application_properties(properties: Mapping[str, Property], path: str
             _refuse(path, f"{_NONE_OF_CLIENT}, and this key begins with `kafka.`", prefixed.line)
         if file.name.startswith("application"):
             _refuse(path, f"{_NONE_OF_CLIENT}, and its name begins with `application`")
+    if other := min(_related_files(file), default=None):
+        _refuse(path, f"{printable(other)} lies beside it, and may set other brokers or a login")
+
+
+def _related_files(file: Path) -> list[str]:
+    """Return the names of the files that a framework would read together with `file`, relative to its folder."""
+    patterns = ["application.properties", "application.yaml", "application.yml"]
     if file.name.startswith("application."):
-        others = (other.name for other in file.parent.glob("application-*") if not other.is_dir())
-        if other := min(others, default=None):
-            _refuse(path, f"{printable(other)} lies beside it, and may override its brokers")
+        patterns += ["application-*", *(f"config/{pattern}" for pattern in [*patterns, "application-*"])]
+    elif not file.name.startswith("application-"):
+        return []
+    found = (other for pattern in patterns for other in file.parent.glob(pattern))
+    return [str(other.relative_to(file.parent)) for other in found if other != file and not other.is_dir()]
 
 
 def _shown(prefix: str) -> str:

@@ -16,6 +16,7 @@ SIDECARS = [
     _sidecar({}),
     _sidecar({"protocol": "ssl"}, {"security": {"protocol": "SSL", "ssl": {"cert_file": "f"}}}),
     _sidecar({"protocol": "SASL_SSL", "sasl": {"mechanism": "AWS_MSK_IAM"}}),
+    _sidecar({"protocol": "SASL_PLAINTEXT", "sasl": {"mechanism": "GSSAPI"}}),
     _sidecar({"protocol": "SASL_PLAINTEXT", "sasl": _OAUTH | {"token_endpoint": "http://issuer"}}),
     _sidecar(
         {"protocol": "SASL_PLAINTEXT", "sasl": _OAUTH | {"token_endpoint": "https://issuer"}},

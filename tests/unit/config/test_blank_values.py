@@ -31,17 +31,20 @@ REFUSED_OF_SIDECAR = """
     cluster.command_config cluster.allowed_hosts cluster.security.ssl.ca_file cluster.security.ssl.crl_file
     cluster.security.sasl.token_endpoint_ca_file cluster.security.sasl.aws_profile cluster.security.sasl.aws_role_arn
     listeners[*].security.ssl.crl_file listeners[*].security.allowed_clients consistency.stall_limit_ms
-    admin.token_file logging.audit_file
+    admin.token_file logging.audit_file cluster.security.ssl.cipher_suites listeners[*].security.ssl.cipher_suites
+    cluster.security.sasl.kerberos_keytab_file cluster.security.sasl.kerberos_ticket_cache
 """
 HARMLESS_OF_SIDECAR = """
-    address_map ca_file ca_password_file cert_file key_file key_password_file cipher_suites mechanism username
+    address_map ca_file ca_password_file cert_file key_file key_password_file mechanism username
     password_file token_file token_endpoint token_endpoint_ca_password_file client_id client_secret_file scope
     extensions aws_region aws_role_session_name aws_role_external_id aws_sts_region kerberos_principal
-    kerberos_keytab_file kerberos_ticket_cache idle_interval_ms advertised_host advertised_node_ports state_file
+    idle_interval_ms advertised_host advertised_node_ports state_file
 """
-REFUSED_OF_BACKEND = "data_dir local quorum.ssl.crl_file security.ssl.crl_file"
+REFUSED_OF_BACKEND = """
+    data_dir local quorum.ssl.crl_file security.ssl.crl_file quorum.ssl.cipher_suites security.ssl.cipher_suites
+"""
 HARMLESS_OF_BACKEND = """
-    advertised_host ca_file ca_password_file cert_file key_file key_password_file cipher_suites allowed_subjects
+    advertised_host ca_file ca_password_file cert_file key_file key_password_file allowed_subjects
     users_file delegation_token_secret_file super_users bind controller_listen
 """
 OAUTH = (

@@ -88,6 +88,25 @@ def test_file_beside_a_profiles_file_is_refused(other):
     assert load_any(saved("client.properties", BROKERS)).bootstrap_servers
 
 
+@pytest.mark.parametrize(
+    ("name", "other"),
+    [
+        ("application.properties", "application.yml"),
+        ("application.properties", "application.yaml"),
+        ("application.properties", "config/application.properties"),
+        ("application.properties", "config/application-prod.yml"),
+        ("application-prod.properties", "application.properties"),
+    ],
+)
+def test_file_is_refused_beside_another_file_of_its_application(name, other):
+    file = saved(name, BROKERS)
+    saved("application.properties.bak", SPRING)
+    assert load_any(file).bootstrap_servers
+    Path("config").mkdir()
+    saved(other, SPRING)
+    assert f"{REFUSAL}, which the sidecar does not read: {other} lies beside it" in str(error_of(by_option, file))
+
+
 def test_own_yaml_may_have_an_applications_name():
     saved("application-prod.yaml", "spring:\n")
     file = saved("application.yaml", "cluster: {bootstrap_servers: a, security: {protocol: SSL}}")
