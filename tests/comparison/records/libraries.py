@@ -1,15 +1,25 @@
 """The processes of the client libraries: one for each, with any number of clients that only obey and report.
 
 So pace, events and counting are written once, in Python. Each line in either direction starts with the name of a
-client, which is also its topic, client id, group and transactional id.
+client, which is also its client id, its group, its transactional id, and the topic that it consumes.
 
 | Order | Meaning |
 |---|---|
-| `open BOOTSTRAP CA_FILE MODE` | a new client; `-` as the file for plaintext. Its first `send` makes its producer |
+| `open BOOTSTRAP CA_FILE MODE TOPICS OPTION...` | a new client; `-` as the file for plaintext |
 | `consume` | it joins its group, and reads its topic from the start |
 | `send FIRST COUNT SIZE` | records whose values are their numbers, padded with spaces; in that mode one transaction |
 | `abort FIRST COUNT SIZE` | the same in a transaction that is aborted once the broker has all its records |
 | `close` | it flushes and closes its producer |
+
+The first `send` makes the client's producer. Outside of transactions, the records go to the comma-separated `TOPICS` in
+turn. A library ignores an option for which it has no setting.
+
+| Option | Meaning |
+|---|---|
+| `creates-topics` | turns on automatic topic creation, in the libraries in which it is off by default |
+| `one-in-flight` | the producer has only one request in flight on each connection |
+| `lingers` | sarama waits for more records before it sends a request, so that its requests mix topics |
+| `no-retries` | the producer never sends a record twice |
 
 The reports are `acknowledged NUMBER`, `failed NUMBER ERROR`, `consumed NUMBER` and `joined`. After a failed
 transaction, the next one has a new producer. A transaction's records are acknowledged when it has ended as ordered.
@@ -23,12 +33,14 @@ import sys
 import threading
 import time
 from collections import deque
+from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
 
 from tests.comparison.records.cells import TRANSACTIONAL, Cell
 from tests.support.kafka import KafkaCluster
+from tests.support.kafka.jars import VERSIONS
 from tests.support.kafka.java import end_group
 from tests.support.steady_work import GO, JAVA, JS, LOG_LINES, start_program
 
@@ -40,10 +52,13 @@ COMMANDS: Final = {
     "librdkafka": (*_PYTHON, "tests.comparison.records.programs.with_librdkafka"),
     "kafka-python": (*_PYTHON, "tests.comparison.records.programs.with_kafka_python"),
     "aiokafka": (*_PYTHON, "tests.comparison.records.programs.with_aiokafka"),
-    "kafkajs": ("node", str(JS / "driven.mjs")),
+    "kcat": (*_PYTHON, "tests.comparison.records.programs.with_kcat"),
+    **{name: ("node", str(JS / "driven.mjs"), name) for name in ("kafkajs", "platformatic")},
     **{name: (str(GO / "build" / "clients"), "driven", name) for name in ("franz-go", "sarama", "kafka-go")},
 }
 """All but Java. Those of Go and Node need `build_others`."""
+JAVA_VERSIONS: Final = {"java": None, "old-java": VERSIONS[-1]}
+"""The version of each Java library. None is the cluster's version."""
 
 
 class LibraryError(Exception):
@@ -62,12 +77,15 @@ def _lower_priority(pid: int) -> None:
 class Library:
     """The process of one library; the end of its block kills it."""
 
-    def __init__(self, kafka: KafkaCluster, name: str) -> None:
+    def __init__(self, kafka: KafkaCluster, name: str, *, has_low_priority: bool = True) -> None:
         self._name = name
         self._process: subprocess.Popen[str] = (
-            kafka.start_java(JAVA / "DrivenClients.java") if name == "java" else start_program(*COMMANDS[name])
+            kafka.start_java(JAVA / "DrivenClients.java", version=JAVA_VERSIONS[name])
+            if name in JAVA_VERSIONS
+            else start_program(*COMMANDS[name])
         )
-        _lower_priority(self._process.pid)
+        if has_low_priority:
+            _lower_priority(self._process.pid)
         self._clients: dict[str, DrivenClient] = {}
         self._log: deque[str] = deque(maxlen=LOG_LINES)
         self._readers = [
@@ -77,10 +95,19 @@ class Library:
         for reader in self._readers:
             reader.start()
 
-    def open(self, cell: Cell, name: str, bootstrap: str, ca_file: str | None) -> "DrivenClient":
-        """Returns a new client, which does not connect yet."""
-        client = self._clients[name] = DrivenClient(self, cell, name)
-        self.order(name, "open", bootstrap, ca_file or "-", cell.mode)
+    def open(
+        self,
+        cell: Cell,
+        name: str,
+        bootstrap: str,
+        ca_file: str | None,
+        *,
+        topics: Sequence[str] = (),
+        options: Sequence[str] = (),
+    ) -> "DrivenClient":
+        """Returns a new client, which does not connect yet. Without `topics`, its name is its only topic."""
+        client = self._clients[name] = DrivenClient(self, cell, name, topics or [name])
+        self.order(name, "open", bootstrap, ca_file or "-", cell.mode, ",".join(client.topics), *options)
         return client
 
     def order(self, *words: object) -> None:
@@ -133,8 +160,8 @@ class DrivenClient:
         aborted: the records that it was told to abort.
     """
 
-    def __init__(self, library: Library, cell: Cell, name: str) -> None:
-        self.library, self.cell, self.name = library, cell, name
+    def __init__(self, library: Library, cell: Cell, name: str, topics: Sequence[str]) -> None:
+        self.library, self.cell, self.name, self.topics = library, cell, name, topics
         self.waited_s: dict[int, float] = {}
         self.errors: dict[int, str] = {}
         self.consumed: set[int] = set()
@@ -157,7 +184,7 @@ class DrivenClient:
     def send(self, count: int, size: int) -> None:
         """Orders so many records of so many bytes. With the first, it also starts to consume if its cell does."""
         first = self.sent
-        if first == 0 and self.cell.consumes:
+        if first == 0 and self.cell.consumes and self.name in self.topics:
             self.library.order(self.name, "consume")
         self._sent_s += [time.monotonic()] * count
         if self.cell.mode == TRANSACTIONAL:

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,6 +17,16 @@ type driven struct {
 	bootstrap []string
 	tls       *tls.Config // nil for plaintext
 	mode      string
+	topics    []string
+	options   []string
+}
+
+func (d *driven) has(option string) bool {
+	return slices.Contains(d.options, option)
+}
+
+func (d *driven) topicOf(value []byte) string {
+	return d.topics[numberOf(value)%len(d.topics)]
 }
 
 // drivenProducer is a producer of one library.
@@ -68,6 +79,7 @@ func obey(with library) {
 			continue
 		}
 		client := &driven{name: name, bootstrap: strings.Split(order[1], ","), tls: trusting(order[2]), mode: order[3]}
+		client.topics, client.options = strings.Split(order[4], ","), order[5:]
 		queues[name] = make(chan []string, 10_000)
 		go client.work(with, queues[name])
 	}

@@ -16,6 +16,9 @@ func franzClient(d *driven, options ...kgo.Opt) (*kgo.Client, error) {
 	if d.tls != nil {
 		options = append(options, kgo.DialTLSConfig(d.tls))
 	}
+	if d.has("creates-topics") {
+		options = append(options, kgo.AllowAutoTopicCreation())
+	}
 	return kgo.NewClient(options...)
 }
 
@@ -27,12 +30,16 @@ func openFranz(d *driven) (drivenProducer, error) {
 	}[d.mode]
 	// Compressed, the padding of the records would fill no buffer and no quota.
 	options = append(options, kgo.DefaultProduceTopic(d.name), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if d.has("no-retries") {
+		options = append(options, kgo.RecordRetries(0))
+	}
 	client, err := franzClient(d, options...)
 	return franzProducer{d, client}, err
 }
 
 func (p franzProducer) send(value []byte) {
-	p.client.Produce(context.Background(), kgo.SliceRecord(value), func(_ *kgo.Record, err error) { p.settle(value, err) })
+	record := &kgo.Record{Topic: p.topicOf(value), Value: value}
+	p.client.Produce(context.Background(), record, func(_ *kgo.Record, err error) { p.settle(value, err) })
 }
 
 func (p franzProducer) transact(batches [][][]byte, commit bool) error {

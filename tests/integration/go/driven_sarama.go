@@ -27,6 +27,15 @@ func openSarama(d *driven) (_ drivenProducer, err error) {
 	p, config := &saramaProducer{driven: d}, saramaConfig(d)
 	config.Producer.Return.Successes = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
+	if d.has("one-in-flight") {
+		config.Net.MaxOpenRequests = 1
+	}
+	if d.has("lingers") {
+		config.Producer.Flush.Frequency = 10 * time.Millisecond
+	}
+	if d.has("no-retries") {
+		config.Producer.Retry.Max = 0
+	}
 	switch d.mode {
 	case "acks=0":
 		config.Producer.RequiredAcks = sarama.NoResponse
@@ -55,7 +64,7 @@ func openSarama(d *driven) (_ drivenProducer, err error) {
 }
 
 func (p *saramaProducer) message(value []byte) *sarama.ProducerMessage {
-	return &sarama.ProducerMessage{Topic: p.name, Value: sarama.ByteEncoder(value)}
+	return &sarama.ProducerMessage{Topic: p.topicOf(value), Value: sarama.ByteEncoder(value)}
 }
 
 func (p *saramaProducer) send(value []byte) {

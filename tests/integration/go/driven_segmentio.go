@@ -19,18 +19,22 @@ func openKafkaGo(d *driven) (drivenProducer, error) {
 	transport := &kafka.Transport{ClientID: d.name, TLS: d.tls}
 	acks := map[string]kafka.RequiredAcks{"acks=0": kafka.RequireNone, "acks=all": kafka.RequireAll}[d.mode]
 	writer := &kafka.Writer{
-		Addr: kafka.TCP(d.bootstrap...), Topic: d.name, Transport: transport, RequiredAcks: acks, Async: true,
+		Addr: kafka.TCP(d.bootstrap...), Transport: transport, RequiredAcks: acks, Async: true,
+		AllowAutoTopicCreation: d.has("creates-topics"),
 		Completion: func(messages []kafka.Message, err error) {
 			for _, message := range messages {
 				d.settle(message.Value, err)
 			}
 		},
 	}
+	if d.has("no-retries") {
+		writer.MaxAttempts = 1
+	}
 	return kafkaGoProducer{d, writer, transport}, nil
 }
 
 func (p kafkaGoProducer) send(value []byte) {
-	if err := p.writer.WriteMessages(context.Background(), kafka.Message{Value: value}); err != nil {
+	if err := p.writer.WriteMessages(context.Background(), kafka.Message{Topic: p.topicOf(value), Value: value}); err != nil {
 		p.settle(value, err)
 	}
 }

@@ -20,13 +20,18 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public final class DrivenClients {
     private final String name;
     private final String mode;
+    private final String[] topics;
+    private final List<String> options;
     private final Map<String, Object> common = new HashMap<>();
     private final ExecutorService orders = Executors.newSingleThreadExecutor();
     private KafkaProducer<String, String> producer;
 
-    private DrivenClients(String name, String bootstrap, String caFile, String mode) {
+    private DrivenClients(String name, String bootstrap, String caFile, String mode, String topics,
+            List<String> options) {
         this.name = name;
         this.mode = mode;
+        this.topics = topics.split(",");
+        this.options = options;
         common.putAll(Map.of("bootstrap.servers", bootstrap, "client.id", name));
         if (!caFile.equals("-")) {
             common.putAll(Map.of("security.protocol", "SSL", "ssl.truststore.type", "PEM",
@@ -41,7 +46,8 @@ public final class DrivenClients {
             String[] words = line.split(" ");
             DrivenClients client = clients.get(words[0]);
             switch (words[1]) {
-                case "open" -> clients.put(words[0], new DrivenClients(words[0], words[2], words[3], words[4]));
+                case "open" -> clients.put(words[0], new DrivenClients(words[0], words[2], words[3], words[4],
+                    words[5], List.of(words).subList(6, words.length)));
                 case "consume" -> new Thread(client::consume).start();
                 case "send", "abort" -> client.orders.execute(() -> client.send(words[1].equals("send"),
                     Integer.parseInt(words[2]), Integer.parseInt(words[3]), Integer.parseInt(words[4])));
@@ -70,11 +76,17 @@ public final class DrivenClients {
             case "idempotent" -> Map.of("enable.idempotence", true);
             default -> Map.of("transactional.id", name);
         });
+        if (options.contains("one-in-flight")) {
+            settings.put("max.in.flight.requests.per.connection", 1);
+        }
+        if (options.contains("no-retries")) {
+            settings.put("retries", 0);
+        }
         producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
     }
 
     private ProducerRecord<String, String> record(int number, int size) {
-        return new ProducerRecord<>(name, String.format("%-" + size + "d", number));
+        return new ProducerRecord<>(topics[number % topics.length], String.format("%-" + size + "d", number));
     }
 
     private void send(boolean commit, int first, int count, int size) {

@@ -1,27 +1,20 @@
-// The program of kafkajs for the comparison of records: see `tests/comparison/records/libraries.py`.
+// `node driven.mjs kafkajs|platformatic` obeys the orders of `tests/comparison/records/libraries.py`.
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { Producer, stringSerializers } from "@platformatic/kafka";
 import kafkajs from "kafkajs";
 
 const { Kafka, Partitioners, logLevel } = kafkajs;
 
 class Client {
-  constructor(name, bootstrap, caFile, mode) {
-    const ssl = caFile === "-" ? undefined : { ca: [readFileSync(caFile, "utf-8")] };
-    this.kafka = new Kafka({ clientId: name, brokers: bootstrap.split(","), ssl, logLevel: logLevel.NOTHING });
-    Object.assign(this, { name, mode, producer: null, orders: Promise.resolve() });
+  constructor(name, bootstrap, caFile, mode, topics, ...options) {
+    this.brokers = bootstrap.split(",");
+    this.tls = caFile === "-" ? undefined : { ca: [readFileSync(caFile, "utf-8")] };
+    Object.assign(this, { name, mode, options, topics: topics.split(","), producer: null, orders: Promise.resolve() });
   }
 
   say(...words) {
     console.log(this.name, ...words.map(String));
-  }
-
-  async openProducer() {
-    const idempotent = { idempotent: true, maxInFlightRequests: 1 };
-    const modes = { idempotent, transactional: { ...idempotent, transactionalId: this.name } };
-    const producer = this.kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner, ...modes[this.mode] });
-    await producer.connect();
-    return producer;
   }
 
   abort(first, count, size) {
@@ -30,29 +23,55 @@ class Client {
 
   async send(first, count, size, ending = "commit") {
     const numbers = Array.from({ length: Number(count) }, (_, index) => Number(first) + index);
-    // kafkajs makes one batch of a call, and a broker takes a megabyte at most.
+    // Both libraries make one batch of a call, and a broker takes a megabyte at most.
     const most = this.mode === "transactional" ? numbers.length : Math.ceil(500_000 / Number(size));
     while (numbers.length) await this.write(numbers.splice(0, most), Number(size), ending);
   }
 
   async write(numbers, size, ending) {
-    const batch = { topic: this.name, messages: numbers.map((number) => ({ value: String(number).padEnd(size) })) };
+    const topicOf = (number) => this.topics[number % this.topics.length];
+    const messages = numbers.map((number) => ({ topic: topicOf(number), value: String(number).padEnd(size) }));
     try {
       this.producer ??= await this.openProducer();
-      if (this.mode === "transactional") {
-        const transaction = await this.producer.transaction();
-        const [first, ...rest] = batch.messages;
-        await transaction.send({ ...batch, messages: [first] });
-        if (rest.length) await transaction.send({ ...batch, messages: rest });
-        await transaction[ending]();
-      } else {
-        await this.producer.send({ ...batch, acks: this.mode === "acks=0" ? 0 : -1 });
-      }
+      await (this.mode === "transactional" ? this.transact(messages, ending) : this.produce(messages));
       numbers.forEach((number) => this.say("acknowledged", number));
     } catch (error) {
       numbers.forEach((number) => this.say("failed", number, String(error).replace(/\s+/g, " ")));
       if (this.mode === "transactional") this.producer = null;
     }
+  }
+
+  get acks() {
+    return this.mode === "acks=0" ? 0 : -1;
+  }
+
+  get retries() {
+    return this.options.includes("no-retries") ? { retries: 0 } : {};
+  }
+}
+
+class KafkajsClient extends Client {
+  kafka = new Kafka({ clientId: this.name, brokers: this.brokers, ssl: this.tls, logLevel: logLevel.NOTHING });
+
+  async openProducer() {
+    const idempotent = { idempotent: true, maxInFlightRequests: 1 };
+    const modes = { idempotent, transactional: { ...idempotent, transactionalId: this.name } };
+    const createPartitioner = Partitioners.DefaultPartitioner;
+    const producer = this.kafka.producer({ createPartitioner, retry: this.retries, ...modes[this.mode] });
+    await producer.connect();
+    return producer;
+  }
+
+  produce(messages) {
+    const topicMessages = this.topics.map((topic) => ({ topic, messages: messages.filter((m) => m.topic === topic) }));
+    return this.producer.sendBatch({ topicMessages, acks: this.acks });
+  }
+
+  async transact([first, ...rest], ending) {
+    const transaction = await this.producer.transaction();
+    await transaction.send({ topic: this.name, messages: [first] });
+    if (rest.length) await transaction.send({ topic: this.name, messages: rest });
+    await transaction[ending]();
   }
 
   async consume() {
@@ -73,13 +92,33 @@ class Client {
   }
 }
 
+// It only produces, and has no transactions.
+class PlatformaticClient extends Client {
+  openProducer() {
+    return new Producer({
+      clientId: this.name, bootstrapBrokers: this.brokers, tls: this.tls, serializers: stringSerializers,
+      idempotent: this.mode === "idempotent", autocreateTopics: this.options.includes("creates-topics"),
+      repeatOnStaleMetadata: !this.options.includes("no-retries"), ...this.retries,
+    });
+  }
+
+  produce(messages) {
+    return this.producer.send({ messages, acks: this.acks });
+  }
+
+  async close() {
+    await this.producer?.close();
+  }
+}
+
+const Library = { kafkajs: KafkajsClient, platformatic: PlatformaticClient }[process.argv[2]];
 // What one client throws must not end the others.
 process.on("unhandledRejection", console.error);
 const clients = new Map();
 for await (const line of createInterface({ input: process.stdin })) {
   const [name, order, ...words] = line.split(" ");
   if (order === "open") {
-    clients.set(name, new Client(name, ...words));
+    clients.set(name, new Library(name, ...words));
   } else {
     const client = clients.get(name);
     client.orders = client.orders.then(() => client[order](...words)).catch(console.error);

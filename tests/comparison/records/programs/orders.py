@@ -6,9 +6,9 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol, final
+from typing import Any, Protocol, final
 
 _saying = threading.Lock()
 
@@ -22,6 +22,16 @@ class Client:
     bootstrap: str
     ca_file: str | None
     mode: str
+    topics: Sequence[str]
+    options: Sequence[str]
+
+    def topic_of(self, number: int) -> str:
+        """Returns the topic of a record."""
+        return self.topics[number % len(self.topics)]
+
+    def chosen(self, settings: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+        """Returns the settings that the client's options stand for. `settings` has those of each option."""
+        return {key: value for option in self.options for key, value in settings.get(option, {}).items()}
 
     def say(self, *words: object) -> None:
         """Prints a report."""
@@ -56,8 +66,8 @@ def obey(open_producer: Callable[[Client], Producer], consume: Callable[[Client]
     for line in sys.stdin:
         name, *order = line.split()
         if order[0] == "open":
-            _, bootstrap, ca_file, mode = order
-            client = Client(name, bootstrap, None if ca_file == "-" else ca_file, mode)
+            _, bootstrap, ca_file, mode, topics, *options = order
+            client = Client(name, bootstrap, None if ca_file == "-" else ca_file, mode, topics.split(","), options)
             queues[name] = queue.SimpleQueue()
             threading.Thread(target=_work, args=(client, queues[name], open_producer, consume)).start()
         else:

@@ -56,7 +56,7 @@ class Producer:
         return producer
 
     async def _send(self, number: int, value: bytes) -> None:
-        written = await self._producer.send(self._client.name, value)
+        written = await self._producer.send(self._client.topic_of(number), value)
         written.add_done_callback(lambda done: self._client.settle(number, done.exception()))
 
     async def _transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:

@@ -26,13 +26,14 @@ class Producer:
             "idempotent": {"enable_idempotence": True},
             "transactional": {"transactional_id": client.name},
         }
+        options = {"one-in-flight": {"max_in_flight_requests_per_connection": 1}, "no-retries": {"retries": 0}}
         self._client = client
-        self._producer = KafkaProducer(**settings(client), **modes[client.mode])
+        self._producer = KafkaProducer(**settings(client), **modes[client.mode], **client.chosen(options))
         if client.mode == "transactional":
             self._producer.init_transactions()
 
     def send(self, number: int, value: bytes) -> None:
-        written = self._producer.send(self._client.name, value)
+        written = self._producer.send(self._client.topic_of(number), value)
         written.add_callback(lambda _: self._client.settle(number)).add_errback(self._client.settle, number)
 
     def transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:

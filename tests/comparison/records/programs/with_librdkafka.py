@@ -9,24 +9,29 @@ import confluent_kafka
 from tests.comparison.records.programs.orders import Client, obey
 
 POLL_S: Final = 0.2
+MODES: Final[dict[str, dict[str, Any]]] = {
+    "acks=0": {"acks": 0},
+    "acks=all": {"acks": "all"},
+    "idempotent": {"enable.idempotence": True},
+}
+OPTIONS: Final[dict[str, dict[str, Any]]] = {
+    "creates-topics": {"allow.auto.create.topics": True},
+    "one-in-flight": {"max.in.flight": 1},
+    "no-retries": {"retries": 0},
+}
 
 
 def settings(client: Client) -> dict[str, Any]:
     """Returns what producer and consumer have in common."""
     tls = {"security.protocol": "SSL", "ssl.ca.location": client.ca_file} if client.ca_file else {}
-    return {"bootstrap.servers": client.bootstrap, "client.id": client.name, **tls}
+    return {"bootstrap.servers": client.bootstrap, "client.id": client.name, **tls, **client.chosen(OPTIONS)}
 
 
 class Producer:
     """See `orders.Producer`."""
 
     def __init__(self, client: Client) -> None:
-        modes: dict[str, dict[str, Any]] = {
-            "acks=0": {"acks": 0},
-            "acks=all": {"acks": "all"},
-            "idempotent": {"enable.idempotence": True},
-            "transactional": {"transactional.id": client.name},
-        }
+        modes = MODES | {"transactional": {"transactional.id": client.name}}
         self._client = client
         self._producer = confluent_kafka.Producer(settings(client) | modes[client.mode])
         self._closing = threading.Event()
@@ -37,9 +42,12 @@ class Producer:
             self._polling.start()
 
     def send(self, number: int, value: bytes) -> None:
-        self._producer.produce(
-            self._client.name, value, on_delivery=lambda error, _: self._client.settle(number, error)
-        )
+        topic = self._client.topic_of(number)
+        try:
+            self._producer.produce(topic, value, on_delivery=lambda error, _: self._client.settle(number, error))
+        except confluent_kafka.KafkaException as error:
+            # The topic is missing, and the next record may be for another topic.
+            self._client.settle(number, error)
 
     def transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:
         self._producer.begin_transaction()
