@@ -9,7 +9,15 @@ from typing import Final
 from tidegate.codec.software import Software
 
 RETRIES_EACH_PARTITION: Final = frozenset(
-    {Software.JAVA, Software.LIBRDKAFKA, Software.CONFLUENT_KAFKA, Software.KAFKA_PYTHON, Software.AIOKAFKA}
+    {
+        Software.JAVA,
+        Software.LIBRDKAFKA,
+        Software.CONFLUENT_KAFKA,
+        Software.KAFKA_PYTHON,
+        Software.AIOKAFKA,
+        Software.FRANZ_GO,
+        Software.SARAMA,
+    }
 )
 """The libraries that repeat only the failed partitions of a Produce request, so that a part of it can be refused.
 
@@ -17,9 +25,10 @@ kafkajs repeats the whole request, and takes back all its sequence numbers. It w
 the part that the broker has accepted.
 """
 
-OUTLASTS_MISSING_TOPIC: Final = frozenset({Software.JAVA, Software.LIBRDKAFKA, Software.CONFLUENT_KAFKA})
+OUTLASTS_MISSING_TOPIC: Final = frozenset({Software.JAVA, Software.CONFLUENT_KAFKA, Software.KAFKA_PYTHON})
 """The libraries whose running producer keeps its records while its topic is missing for some seconds, so that the
 automatic creation of the topic can be delayed.
 
-sarama's producer gives up after 750 ms.
+sarama's producer gives up after 750 ms. kafka-go, which cannot be told from aiokafka, fails its records at once. So
+does librdkafka 2.0, which sends the same name as later versions.
 """

@@ -4,15 +4,16 @@ Each producer also writes to a second topic with the same leader, which is not d
 """
 
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from itertools import count, product
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from tests.integration.writes.every_library import stored
 from tests.support.change_then_use import TIMEOUT_S, results
 from tests.support.line_program import line_program
 from tests.support.sidecar import SidecarProcess
@@ -82,23 +83,6 @@ class Producers:
         if case.kind == "transactional":
             producer.init_transactions(TIMEOUT_S)
         return producer
-
-
-def stored(kafka, topics):
-    """Returns the committed numbers in each topic, in the order of the log."""
-    numbers, unread = {topic: [] for topic in topics}, set(topics)
-    settings = {"bootstrap.servers": kafka.bootstrap, "group.id": "unused", "enable.partition.eof": True}
-    with closing(Consumer({**settings, "enable.auto.commit": False})) as consumer:
-        consumer.assign([TopicPartition(topic, 0, 0) for topic in topics])
-        while unread:
-            record = consumer.poll(TIMEOUT_S)
-            assert record is not None, unread
-            if record.error():
-                assert record.error().name() == "_PARTITION_EOF", record.error()
-                unread.discard(record.topic())
-            else:
-                numbers[record.topic()].append(int(record.value()))
-    return numbers
 
 
 def has_last_record(kafka, topics):
