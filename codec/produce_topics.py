@@ -6,6 +6,7 @@ The caller decides which topics to take out. All functions raise `CodecError` if
 
 from collections.abc import Collection, Sequence
 from itertools import islice
+from struct import Struct
 from typing import Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
@@ -20,6 +21,7 @@ ELEMENTS_MAX: Final = 4096
 
 The functions here do not yield to the event loop.
 """
+_BATCH_HEADER: Final = Struct(">16xb26xqhi")
 
 TopicKey = str | bytes
 """A topic's name, or the topic's id from version 13 on."""
@@ -40,12 +42,38 @@ class TopicPartitions(NamedTuple):
     indexes: tuple[int, ...]
 
 
+class Batch(NamedTuple):
+    """A record batch of an idempotent producer.
+
+    Attributes:
+        stream: the topic, the partition, and the producer's id and epoch, within which sequence numbers count.
+    """
+
+    stream: tuple[TopicKey, int, int, int]
+    sequence: int
+
+
 def produced_topics(payload: bytes) -> list[ProducedTopic]:
     """Returns the topics of a Produce request, in the request's order."""
     array = _topic_data(payload)
     key = array.element.get("name") or array.element["topic_id"]
     spans = _spans(array, payload, request_body_offset(payload), ELEMENTS_MAX)
     return [ProducedTopic(key.read(payload, start), start, end) for start, end in spans]
+
+
+def only_batch(payload: bytes, topics: Sequence[ProducedTopic]) -> Batch | None:
+    """Returns the first batch of a request that has exactly one partition. Returns None for any other request, and if
+    the producer is not idempotent. ``topics`` is the result of `produced_topics`.
+    """
+    partition_data = _topic_data(payload).element["partition_data"]
+    spans = list(islice(partition_data.spans(payload, topics[0].start), 2)) if len(topics) == 1 else []
+    if len(spans) != 1:
+        return None
+    index, records = (partition_data.element[name].read(payload, spans[0][0]) for name in ("index", "records"))
+    if len(records or b"") < _BATCH_HEADER.size:
+        return None
+    magic, producer_id, epoch, sequence = _BATCH_HEADER.unpack_from(records)
+    return Batch((topics[0].key, index, producer_id, epoch), sequence) if magic == 2 and producer_id >= 0 else None
 
 
 def without_topics(

@@ -9,6 +9,7 @@ Unless the client's library is in `RETRIES_EACH_PARTITION`, the guard takes out 
 Nothing is held, because a request can mix topics, and a broker can be stuck for an hour.
 """
 
+from collections.abc import Hashable
 from dataclasses import dataclass, replace
 from math import inf
 from typing import TYPE_CHECKING, Final
@@ -16,7 +17,15 @@ from typing import TYPE_CHECKING, Final
 from tidegate.codec import CodecError
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.frames import frame
-from tidegate.codec.produce_topics import ELEMENTS_MAX, TopicKey, produced_topics, with_errors, without_topics
+from tidegate.codec.produce_topics import (
+    ELEMENTS_MAX,
+    Batch,
+    TopicKey,
+    only_batch,
+    produced_topics,
+    with_errors,
+    without_topics,
+)
 from tidegate.sidecar.core.cluster.ids import broker_name
 from tidegate.sidecar.core.exchanges.events import RecordsForOldLog
 from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Request
@@ -37,6 +46,9 @@ IN_TRANSIT_MS: Final = 50
 
 This is less than the 100 ms for which producers wait before a retry by default.
 """
+RETRY_MS: Final = 3000
+"""How long the guard waits for an idempotent producer to retry a refused batch, before it lets later batches pass."""
+_BATCHES_MAX: Final = 1024
 
 
 @dataclass(slots=True)
@@ -58,20 +70,26 @@ class OldLogGuard:
 
     When the broker has caught up, the guard still refuses the requests that the producer had pipelined behind a refused
     request. Otherwise their records would reach the new log before the records that the producer has to retry.
+
+    A new log accepts any sequence number, and librdkafka then reports all earlier batches as delivered. So for a
+    request with one partition, as librdkafka sends them, the guard also compares the sequence numbers.
     """
 
-    __slots__ = ("__weakref__", "_client", "_driver", "_unread")
+    __slots__ = ("__weakref__", "_client", "_driver", "_unread", "_unretried")
 
     def __init__(self, driver: Driver, client: "Client") -> None:
         self._driver = driver
         self._client = client
         # For each topic, the latest refusal that `OldLogs` has demanded, until the producer has read it.
         self._unread: dict[TopicKey, _Refusal] = {}
+        # The earliest refused sequence number of each `Batch.stream`, and until when the guard waits for its retry.
+        self._unretried: dict[Hashable, tuple[int, float]] = {}
 
     @property
     def is_needed(self) -> bool:
         """Whether the next Produce request has to be passed to `forward`."""
-        return bool(self._unread) or self._driver.core.gate.old_logs.watches(self._client.connection.node_id)
+        old_logs = self._driver.core.gate.old_logs
+        return bool(self._unread or self._unretried) or old_logs.watches(self._client.connection.node_id)
 
     def reserves(self, size: int) -> bool:
         """Reserves memory for buffering an incomplete Produce request. Returns False if the request has to be forwarded
@@ -95,6 +113,7 @@ class OldLogGuard:
         old_logs, node_id = driver.core.gate.old_logs, connection.node_id
         now_ms = driver.now_ms()
         self._unread = {key: refusal for key, refusal in self._unread.items() if not refusal.is_read(now_ms)}
+        self._unretried = {stream: each for stream, each in self._unretried.items() if now_ms < each[1]}
         if size > REQUEST_BYTES_MAX:
             self._count_unproven(request, f"the request has more than {REQUEST_BYTES_MAX} bytes")
             return False
@@ -106,14 +125,19 @@ class OldLogGuard:
             topics = produced_topics(payload)
             keys = {topic.key for topic in topics}
             deleted = old_logs.refused(node_id, keys)
-            demanded = set() if deleted and old_logs.gives_up(connection, now_ms) else self._widened(deleted, keys)
+            why_forwarded = self._reason_to_forward(deleted, keys, now_ms) if deleted else None
+            demanded = set() if why_forwarded else self._widened(deleted, keys)
             refused = self._widened(demanded | (keys & self._unread.keys()), keys)
+            if (batch := only_batch(payload, topics)) and self._overtakes(batch):
+                refused = keys
+            elif batch:
+                self._note_batch(batch, now_ms, is_refused=bool(refused))
             rest, partitions = without_topics(payload, topics, refused) if refused else (payload, ())
         except CodecError:
             self._count_unproven(request, f"the request is malformed, or has more than {ELEMENTS_MAX} partitions")
             return False
-        if deleted - refused:
-            self._count_unproven(request, "the broker answers clients, but the sidecar cannot probe it")
+        if why_forwarded and deleted - refused:
+            self._count_unproven(request, why_forwarded)
         elif any(old_logs.may_be_deleted(node_id, key) for key in keys - refused):
             self._count_unproven(request, "the sidecar does not know the names or ids of all deleted topics")
         if refused:
@@ -128,6 +152,24 @@ class OldLogGuard:
         if deleted:
             driver.handle(RecordsForOldLog(connection))
         return bool(refused)
+
+    def _overtakes(self, batch: Batch) -> bool:
+        """Returns whether an earlier batch was refused, and has not been retried."""
+        return batch.stream in self._unretried and batch.sequence > self._unretried[batch.stream][0]
+
+    def _note_batch(self, batch: Batch, now_ms: float, *, is_refused: bool) -> None:
+        self._unretried.pop(batch.stream, None)
+        if is_refused and len(self._unretried) < _BATCHES_MAX:
+            self._unretried[batch.stream] = batch.sequence, now_ms + RETRY_MS
+
+    def _reason_to_forward(self, deleted: set[TopicKey], keys: set[TopicKey], now_ms: float) -> str | None:
+        """Returns why a request with the topics ``keys`` is forwarded in spite of its ``deleted`` topics, or None."""
+        connection, old_logs = self._client.connection, self._driver.core.gate.old_logs
+        if old_logs.gives_up(connection, now_ms):
+            return "the broker answers clients, but the sidecar cannot probe it"
+        if self._widened(deleted, keys) != deleted and old_logs.seems_healthy(connection.node_id, now_ms):
+            return "the broker does not seem to be late, and a refusal would also fail the records of other topics"
+        return None
 
     def _widened(self, refused: set[TopicKey], keys: set[TopicKey]) -> set[TopicKey]:
         """Returns all topics of the request (``keys``) instead of ``refused``, if the client needs a whole refusal."""

@@ -2,8 +2,8 @@
 appends them to the old log, and drops them when it applies the deletion. So the sidecar refuses these records itself,
 with NOT_LEADER_OR_FOLLOWER (`sidecar.net.clients.old_log_guard`), and the producer retries.
 
-The refusal begins when a client may act on the deletion: when the DeleteTopics response is sent, or when a CreateTopics
-for the same name is answered. Normally the write barrier has waited for all brokers by then, and nothing is refused.
+The refusal begins when a client may act on the deletion: when the DeleteTopics response is sent, or the response to a
+CreateTopics for the same name. Normally the write barrier has waited for all brokers by then, and nothing is refused.
 
 The refusal ends at a broker once that broker has applied the deletion, which it does no later than it applies a new
 topic with the same name. A broker that is given up, is fenced, is no longer listed or has restarted still has to
@@ -94,6 +94,18 @@ class OldLogs:
         has_answered_since = load.last_answer_ms > self._topics_at(connection.node_id).answered_ms
         return has_answered_since and load.answering_ms(now_ms) >= self._purgatory.settings.wait_timeout_ms
 
+    def seems_healthy(self, node_id: NodeId, now_ms: float) -> bool:
+        """Returns whether nothing suggests that a broker is late, although some of its topics are `refused`.
+
+        That happens if a client creates a topic without waiting for the response to its deletion. Even a healthy broker
+        then needs the next record of the metadata log to confirm the deletion.
+        """
+        deletions = (each for each in self._topics_at(node_id).deletions if each.is_acknowledged)
+        return all(each.was_visible and self._is_prompt(each, now_ms) for each in deletions)
+
+    def _is_prompt(self, deletion: Deletion, now_ms: float) -> bool:
+        return now_ms < deletion.answered_ms + self._purgatory.settings.wait_timeout_ms
+
     def may_be_deleted(self, node_id: NodeId, key: TopicKey) -> bool:
         """Returns whether a topic that is not `refused` might still have an old log at this broker, because the sidecar
         does not know all names or ids of the deleted topics.
@@ -156,14 +168,13 @@ class OldLogs:
         else:
             self._created.update((name[:NAME_CHARS_MAX], self._purgatory.turn.seq) for _, name in names.exact)
 
-    def creation_answered(self, request: Request) -> None:
-        """Records that a CreateTopics request has been answered."""
-        self._note_created(request.names)
+    def creation_answered(self, exchange: Exchange) -> None:
+        """Records a CreateTopics response. Call this after the `WriteBarrier` has decided whether to hold it."""
+        self._note_created(exchange.request.names)
         # Another client's deletion may be held for longer than this response.
-        for held in self._held.values():
-            for _, deletion in held:
-                if not deletion.is_acknowledged and self._may_be_recreated(deletion):
-                    self._acknowledge(deletion)
+        for deletion in dict.fromkeys(deletion for held in self._held.values() for _, deletion in held):
+            if not deletion.is_acknowledged and self._may_be_recreated(deletion):
+                self._acknowledge_with_response(exchange, deletion)
 
     def deletion_answered(self, exchange: Exchange, topics: DeletedTopics) -> None:
         """Records a DeleteTopics response. Call this after the `WriteBarrier` has decided whether to hold it."""
@@ -180,6 +191,9 @@ class OldLogs:
         for node_id in {*cluster.view.brokers, *cluster.members.fenced, *cluster.log.highest_offsets}:
             if not is_bootstrap(node_id):
                 self._unapplied.setdefault(node_id, UnappliedDeletions()).add(deletion)
+        self._acknowledge_with_response(exchange, deletion)
+
+    def _acknowledge_with_response(self, exchange: Exchange, deletion: Deletion) -> None:
         if (held := self._held_writes.get(exchange)) is None:
             self._acknowledge(deletion)
         else:
@@ -202,6 +216,7 @@ class OldLogs:
         newly_watched = {node_id for node_id, unapplied in behind.items() if not unapplied.acknowledged}
         if not deletion.is_acknowledged:
             deletion.is_acknowledged = True
+            deletion.was_visible = all(map(deletion.bound.is_shown_by, self._cluster.view.brokers.values()))
             for unapplied in behind.values():
                 unapplied.count_acknowledged(deletion)
         for node_id in behind:
@@ -281,7 +296,7 @@ class OldLogs:
         """Returns whether the broker no longer appends records to the deleted logs, or the sidecar cannot find that
         out.
         """
-        bound, purgatory = deletion.bound, self._purgatory
+        bound = deletion.bound
         if self._hides_offset(broker):
             return True
         if bound.head_promised:
@@ -292,8 +307,7 @@ class OldLogs:
         if broker.presumed.effective >= bound.visible or self._lacks_head:
             return True
         # While a broker is stuck, a producer or a program without this sidecar has time to create the topic again.
-        is_prompt = purgatory.turn.now_ms < deletion.answered_ms + purgatory.settings.wait_timeout_ms
-        return is_prompt and not self._may_be_recreated(deletion)
+        return self._is_prompt(deletion, self._purgatory.turn.now_ms) and not self._may_be_recreated(deletion)
 
     def _hides_offset(self, broker: Broker) -> bool:
         return self._cluster.has_no_offsets or not broker.positions

@@ -24,6 +24,7 @@ class Deletion:
         arrived: the sequence number of the event in which the request arrived.
         bound: the metadata offset from which a broker has the deletion.
         is_acknowledged: a client may act on the deletion, so records are refused.
+        was_visible: the deletion was visible at every listed broker when it was acknowledged.
     """
 
     topics: DeletedTopics
@@ -31,6 +32,7 @@ class Deletion:
     answered_ms: float
     bound: Bound = field(default_factory=Bound)
     is_acknowledged: bool = False
+    was_visible: bool = False
 
     @property
     def size(self) -> int:

@@ -1,6 +1,7 @@
 """No record that a client of the sidecar sends is acknowledged into the log of a deleted topic."""
 
 import asyncio
+import struct
 from contextlib import asynccontextmanager
 from functools import partial
 from unittest.mock import patch
@@ -143,7 +144,9 @@ async def test_other_topics_of_the_request_are_forwarded_at_once(network, versio
         assert any("broker 2 is not known to have applied the deletion" in text for _, text in logged(caplog))
 
 
-@pytest.mark.parametrize("software", ["apache-kafka-java", "librdkafka", "confluent-kafka-python", "kafka-python", 0])
+@pytest.mark.parametrize(
+    "software", ["apache-kafka-java", "librdkafka", "confluent-kafka-python", "kafka-python", "kgo", "sarama", 0]
+)
 @in_simulated_time
 async def test_a_library_that_retries_each_partition_gets_a_partial_refusal(network, software):
     async with running(network) as scene:
@@ -178,6 +181,27 @@ async def test_a_pipelined_request_does_not_overtake_the_other_topic_of_a_whole_
             {"payments": REFUSED},
             {"other": [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]},
         ]
+
+
+def batch_header(sequence, epoch=0):
+    return struct.pack(">16xb26xqhii", 2, 7, epoch, sequence, 1)
+
+
+@pytest.mark.parametrize("ending", ["retry", "new epoch", "timeout"])
+@in_simulated_time
+async def test_an_idempotent_batch_does_not_overtake_a_refused_one_however_late_it_arrives(network, ending):
+    async with running(network) as scene:
+        await scene.recreate()
+        assert await scene.send("orders", records=batch_header(5)) == {"orders": REFUSED}
+        scene.topics.recover()
+        await wait(1.5)
+        assert await scene.send("orders", records=batch_header(6)) == {"orders": REFUSED}
+        assert await scene.send("payments", records=batch_header(6)) == {"payments": ACCEPTED}
+        if ending == "retry":
+            assert await scene.send("orders", records=batch_header(5)) == {"orders": ACCEPTED}
+        await wait(2 if ending == "timeout" else 0)
+        later = batch_header(6, epoch=int(ending == "new epoch"))
+        assert await scene.send("orders", records=later) == {"orders": ACCEPTED}
 
 
 @in_simulated_time
@@ -245,6 +269,35 @@ async def test_another_client_creates_the_topic_while_the_deletion_is_held(netwo
         await (await scene.sidecar.connect(1)).ask(create("orders", timeout_ms=500))
         assert len(scene.admin.responses) == 1, "only ApiVersions has been answered"
         assert await scene.send("orders") == {"orders": REFUSED}
+
+
+@in_simulated_time
+async def test_overlapping_writes_on_a_healthy_cluster_fail_no_record_of_another_topic(network):
+    async with running(network) as scene:
+        creator = await scene.sidecar.connect(1)
+        scene.producer = await scene.sidecar.connect(LEADER, first=None)
+        scene.topics.has_no_ops = False
+        await scene.admin.send(delete("orders"))
+        await creator.send(create("orders"))
+        for _ in range(50):
+            assert await scene.send("orders", "payments") == {"orders": ACCEPTED, "payments": ACCEPTED}
+            await wait(0.01)
+        assert scene.unproven > 0
+        assert await scene.send("orders") == {"orders": REFUSED}
+
+
+@in_simulated_time
+async def test_a_broker_that_hangs_after_overlapping_writes_gets_whole_requests_refused_soon(network):
+    async with running(network) as scene:
+        creator = await scene.sidecar.connect(1)
+        scene.producer = await scene.sidecar.connect(LEADER, first=None)
+        scene.topics.stuck.add(LEADER)
+        await scene.admin.send(delete("orders"))
+        await creator.send(create("orders"))
+        await wait(0.1)
+        scene.topics.stuck, scene.topics.applying = set(), {LEADER}
+        await wait(3)
+        assert await scene.send("orders", "payments") == {"orders": REFUSED, "payments": REFUSED}
 
 
 @in_simulated_time

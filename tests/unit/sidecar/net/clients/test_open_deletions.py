@@ -34,7 +34,7 @@ async def running(network, software=JAVA, node_id=1):
         yield sidecar, topics, await sidecar.connect(1), consumer
 
 
-@pytest.mark.parametrize(("software", "version"), [(JAVA, 12), ("librdkafka", 3), ("confluent-kafka-python", 13)])
+@pytest.mark.parametrize(("software", "version"), [(JAVA, 12), ("kafka-python", 3), ("confluent-kafka-python", 13)])
 @pytest.mark.parametrize("by_id", [False, True])
 @in_simulated_time
 async def test_the_deleting_client_can_create_its_topic_again(network, software, version, by_id):
@@ -82,7 +82,7 @@ async def test_a_request_with_too_many_names_to_compare_creates_nothing(network)
         assert "orders" not in topics.ids
 
 
-@pytest.mark.parametrize("software", ["sarama", "unknown", 2])
+@pytest.mark.parametrize("software", ["sarama", "librdkafka", "unknown", 0, 2])
 @in_simulated_time
 async def test_the_requests_of_other_libraries_are_not_changed(network, software):
     async with running(network, software) as (_, topics, admin, consumer):
