@@ -128,9 +128,12 @@ class OldLogGuard:
             why_forwarded = self._reason_to_forward(deleted, keys, now_ms) if deleted else None
             demanded = set() if why_forwarded else self._widened(deleted, keys)
             refused = self._widened(demanded | (keys & self._unread.keys()), keys)
-            if (batch := only_batch(payload, topics)) and self._overtakes(batch):
+            if (batch := only_batch(payload, topics)) is None:
+                # The awaited retries may be among the several partitions of this request.
+                self._unretried.clear()
+            elif self._overtakes(batch):
                 refused = keys
-            elif batch:
+            else:
                 self._note_batch(batch, now_ms, is_refused=bool(refused))
             rest, partitions = without_topics(payload, topics, refused) if refused else (payload, ())
         except CodecError:

@@ -187,7 +187,7 @@ def batch_header(sequence, epoch=0):
     return struct.pack(">16xb26xqhii", 2, 7, epoch, sequence, 1)
 
 
-@pytest.mark.parametrize("ending", ["retry", "new epoch", "timeout"])
+@pytest.mark.parametrize("ending", ["retry", "retry with another topic", "new epoch", "timeout"])
 @in_simulated_time
 async def test_an_idempotent_batch_does_not_overtake_a_refused_one_however_late_it_arrives(network, ending):
     async with running(network) as scene:
@@ -199,6 +199,8 @@ async def test_an_idempotent_batch_does_not_overtake_a_refused_one_however_late_
         assert await scene.send("payments", records=batch_header(6)) == {"payments": ACCEPTED}
         if ending == "retry":
             assert await scene.send("orders", records=batch_header(5)) == {"orders": ACCEPTED}
+        elif ending == "retry with another topic":
+            assert (await scene.send("orders", "payments", records=batch_header(5)))["orders"] == ACCEPTED
         await wait(2 if ending == "timeout" else 0)
         later = batch_header(6, epoch=int(ending == "new epoch"))
         assert await scene.send("orders", records=later) == {"orders": ACCEPTED}
