@@ -37,6 +37,7 @@ from tidegate.child_sidecar.secret_channel import receive_offer
 from tidegate.child_sidecar.starting import (
     Addresses,
     has_logged_in,
+    has_served,
     serve_until,
     start,
     until_logged_in,
@@ -152,7 +153,7 @@ async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
         await serve_until(ended, app, running, DRAIN_MS)
         for task in tasks:
             task.cancel()
-    if no_login and not has_logged_in(app) and app.driver.counters.opened["client"]:
+    if no_login and not has_logged_in(app) and has_served(app):
         report(why_no_login=no_login)
     if mailbox is not None:
         mailbox.close()

@@ -1,6 +1,7 @@
 """Starts a sidecar on free loopback ports for a single program, and shuts the sidecar down when that program ends."""
 
 import asyncio
+import logging
 import time
 from collections.abc import Callable, Container
 from typing import Final, NamedTuple, TypeAlias, TypeVar
@@ -17,9 +18,13 @@ from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
 from tidegate.sidecar.core.routing.writes.doubts import Doubt, is_usable, listed_brokers
 from tidegate.sidecar.core.routing.writes.final_wait import WAIT_MS_MAX
+from tidegate.sidecar.net.clients.drain import until
 from tidegate.sidecar.net.clients.sockets import Sockets
+from tidegate.sidecar.net.closing import unread_bytes
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.survey import surveying_cluster, wait_caught_up
+
+log = logging.getLogger("tidegate.run")
 
 T = TypeVar("T")
 
@@ -150,6 +155,12 @@ def has_logged_in(app: App) -> bool:
     return app.driver.core.cluster.members.lists_fenced is not None
 
 
+def has_served(app: App) -> bool:
+    """Returns whether any client has sent a request. A connection without a request may be a mere test of the port."""
+    counters = app.driver.counters
+    return any(counters.requests.values()) or any(count.value for count in counters.relayed_requests.values())
+
+
 def why_no_login(app: App) -> str | None:
     """Returns why a sidecar that has just become ready cannot log in, and the remedy. Returns None if it can."""
     return None if has_logged_in(app) else next(iter(app.driver.core.cluster.obstacles.refused_logins.values()), None)
@@ -171,7 +182,7 @@ def why_unconfirmed(app: App, no_login: str | None) -> str | None:
     if not (failures := gate.final_wait.failures):
         return None
     worst = max(failures.values())
-    whose = "its" if app.driver.counters.opened["client"] else "the cluster's latest"
+    whose = "its" if has_served(app) else "the cluster's latest"
     unknown = f"{whose} metadata changes are not known to be applied on {broker_names(list(failures))}"
     if worst is Doubt.LATE:
         unknown = f"after {WAIT_MS_MAX // 1000} s {unknown}"
@@ -218,22 +229,43 @@ async def serve_until(
 
     Args:
         drain_ms: how long the sidecar still serves clients that are connected after the program has ended.
-        is_strict: takes the result of `ended`, and returns whether the `FinalWait` is strict. If no client has
-            connected, a strict wait covers the whole metadata log, because the program may have bypassed the sidecar.
+        is_strict: takes the result of `ended`, and returns whether the `FinalWait` is strict. If no client has sent a
+            request, a strict wait covers the whole metadata log, because the program may have bypassed the sidecar.
     """
+    final_wait = app.driver.core.gate.final_wait
     await asyncio.wait((ended, running), return_when=asyncio.FIRST_COMPLETED)
     if not running.done():
-        gate = app.driver.core.gate
         # Without a login, the sidecar can confirm nothing, so a strict wait would last its whole time in vain.
         is_awaited = is_strict(ended.result()) and has_logged_in(app)
-        if is_awaited and not app.driver.counters.opened["client"]:
-            gate.final_wait.verdict.include_whole_log(gate.checks)
+        if is_awaited:
+            await _until_requests_are_read(app)
+            if not has_served(app):
+                final_wait.verdict.include_whole_log()
         app.driver.handle(ProgramEnded(is_awaited))
     # The sidecar's core has a timeout for this wait.
-    while app.driver.core.gate.final_wait.is_waiting and not running.done():
+    while final_wait.is_waiting and not running.done():
         await asyncio.wait((running,), timeout=READY_INTERVAL_S)
     app.stop(timeout_ms=drain_ms)
     await running
+    for text in final_wait.warnings_after_shutdown():
+        log.warning("%s", text)
+
+
+async def _until_requests_are_read(app: App) -> None:
+    """Waits until the core has got the requests that clients have sent so far. A write may still be in the socket, or
+    wait behind a held read. Producers and consumers are not awaited, because their input may never pause.
+    """
+    unread = [client for client in app.driver.clients if not client.connection.is_running]
+
+    def are_read() -> bool:
+        unread[:] = (
+            client
+            for client in unread
+            if not client.closing() and (client.half_read or client.relay.suspended or unread_bytes(client.transport))
+        )
+        return not unread
+
+    await until(are_read, min(2 * app.config.consistency.wait_timeout_ms, WAIT_MS_MAX) / 1000)
 
 
 def _addresses(first_port: int | None, brokers: int) -> Addresses:

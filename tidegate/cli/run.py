@@ -29,13 +29,18 @@ class _Run(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Chooses the exit code for errors, and then parses the arguments."""
-        from_first_word = self._from_first_word(args[: args.index("--")] if "--" in args else args)
-        if from_first_word or "--" in args:
+        has_dashes = "--" in args
+        from_first_word = self._from_first_word(args[: args.index("--")] if has_dashes else args)
+        if from_first_word or has_dashes:
             ctx.meta[ERROR_EXIT_CODE] = NOT_STARTED
         if set(from_first_word) & set(ctx.help_option_names):
             # The option is probably meant for COMMAND, as in `psql -h HOST`. The help would exit with 0.
             raise click.UsageError("write -- before COMMAND", ctx)
-        return super().parse_args(ctx, args)
+        rest = super().parse_args(ctx, args)
+        if has_dashes and not ctx.resilient_parsing and not any(ctx.params["command"][:1]):
+            # A script's variable is probably empty. Without a COMMAND, the sidecar would never exit.
+            raise click.UsageError("the COMMAND after -- is empty", ctx)
+        return rest
 
     def _from_first_word(self, args: list[str]) -> list[str]:
         """Returns the arguments from the first word on that is neither an option nor a known option's value."""

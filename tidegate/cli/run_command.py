@@ -22,7 +22,7 @@ import click
 import uvloop
 
 from tidegate import child_sidecar
-from tidegate.child_sidecar.starting import serve_until, why_no_login, why_unconfirmed
+from tidegate.child_sidecar.starting import has_served, serve_until, why_no_login, why_unconfirmed
 from tidegate.cli.exit_codes import (
     COMMAND_NOT_EXECUTABLE,
     COMMAND_NOT_FOUND,
@@ -203,10 +203,10 @@ async def _serve(start: Start, parent: socket.socket) -> str | None:
         parent.send(f"{bootstrap}\n".encode())
     await serve_until(ended, app, running, DRAIN_MS, is_strict=lambda result: result == _SUCCEEDED)
     result = ended.result() if ended.done() else b""
-    if result and not app.driver.counters.opened["client"]:
+    if result and not has_served(app):
         log.warning(
-            "no client connected to the sidecar, so the command either did not need Kafka or connected directly to "
-            "the brokers. A command uses the sidecar through the address in KAFKA_BOOTSTRAP_SERVERS, or through "
+            "no client sent a request to the sidecar, so the command either did not need Kafka or connected directly "
+            "to the brokers. A command uses the sidecar through the address in KAFKA_BOOTSTRAP_SERVERS, or through "
             "{bootstrap} in its arguments"
         )
     return why_unconfirmed(app, no_login) if result == _SUCCEEDED else None

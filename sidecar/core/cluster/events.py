@@ -48,6 +48,18 @@ class ChannelClosed:
 
 
 @dataclass(frozen=True, slots=True)
+class PortAccepts:
+    """Reports whether a broker that has never responded seems to be behind its address.
+
+    It seems so once the address has accepted a TCP connection, because the kernel accepts connections for a paused
+    broker too. It no longer seems so if the connection is then closed, or leads elsewhere, as a broken tunnel does.
+    """
+
+    node_id: NodeId
+    accepts: bool
+
+
+@dataclass(frozen=True, slots=True)
 class ProbeOpened:
     """Reports that the probe connection to a broker is open, and that the broker's API versions are known.
 
@@ -207,7 +219,8 @@ class BrokersSeen:
 
 
 ClusterEvent = (
-    ProbeOpened
+    PortAccepts
+    | ProbeOpened
     | ProbeClosed
     | ProbeTimedOut
     | LoginRefused

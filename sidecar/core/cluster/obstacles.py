@@ -25,6 +25,7 @@ class Obstacles:
     Attributes:
         refused_logins: the brokers at which the sidecar cannot log in, each with the reason.
         refused_connections: the brokers that have refused the latest probe connection, each with the logical time.
+        accepting: the brokers that seem to be behind their addresses, even if they are silent (see `PortAccepts`).
         misdirected: the brokers at whose address a different broker has responded.
         false_positions: the brokers that report a value which cannot be a metadata offset.
         throttled_until_ms: the time until which each broker is treated as throttled.
@@ -33,6 +34,7 @@ class Obstacles:
     def __init__(self, turn: ClusterTurn) -> None:
         self.refused_logins: dict[NodeId, str] = {}
         self.refused_connections: dict[NodeId, Seq] = {}
+        self.accepting: set[NodeId] = set()
         self.misdirected: set[NodeId] = set()
         self.false_positions: set[NodeId] = set()
         self.throttled_until_ms: dict[NodeId, float] = {}
@@ -45,6 +47,13 @@ class Obstacles:
             self.refused_connections[node_id] = self._turn.seq
         else:
             self.refused_connections.pop(node_id, None)
+
+    def record_port(self, node_id: NodeId, *, accepts: bool) -> None:
+        """Records the event `PortAccepts`."""
+        if accepts:
+            self.accepting.add(node_id)
+        else:
+            self.accepting.discard(node_id)
 
     def record_unprobed_address(self, node_id: NodeId) -> None:
         """Records that a client's metadata read was sent to an unprobed address of this broker."""
@@ -59,7 +68,7 @@ class Obstacles:
     def forget(self, node_id: NodeId) -> None:
         """Discards the recorded problems of a broker."""
         self.refused_connections.pop(node_id, None)
-        for brokers in (self.misdirected, self.false_positions):
+        for brokers in (self.accepting, self.misdirected, self.false_positions):
             brokers.discard(node_id)
         for by_broker in (self.refused_logins, self.throttled_until_ms, self._other_address_until_ms):
             by_broker.pop(node_id, None)

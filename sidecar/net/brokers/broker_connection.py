@@ -468,7 +468,9 @@ class BrokerConnection(asyncio.Protocol):
 
     # Opening
 
-    async def open(self, tls: ClientTls | None, connected: socket.socket | None = None) -> None:
+    async def open(
+        self, tls: ClientTls | None, connected: socket.socket | None = None, on_tcp: Callable[[], None] | None = None
+    ) -> None:
         """Opens the TCP connection, or uses the socket ``connected`` if one is given. Then performs the TLS handshake
         if ``tls`` is set.
 
@@ -479,7 +481,7 @@ class BrokerConnection(asyncio.Protocol):
         """
         host, port, self._tls = self.address.host, self.address.port, tls
         where = {"host": host, "port": port} if connected is None else {"sock": connected}
-        await open_transport(self, tls, **where)
+        await open_transport(self, tls, on_tcp, **where)
 
     async def log_in(self, credentials: Login | None, timeout_ms: int) -> None:
         """Authenticates with SASL if credentials are given, and schedules a re-authentication before the SASL session
@@ -754,18 +756,6 @@ def _leading_throttle_ms(payload: bytes, api_key: int, api_version: int) -> int:
     return int.from_bytes(payload[start : start + 4], "big", signed=True)
 
 
-async def _open_socket(host: str, port: int) -> socket.socket:
-    connected = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
-    try:
-        connected.setblocking(False)
-        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        await asyncio.get_running_loop().sock_connect(connected, (host, port))
-    except BaseException:
-        connected.close()
-        raise
-    return connected
-
-
 async def connect(
     host: str,
     port: int,
@@ -783,7 +773,7 @@ async def connect(
     Use `Connector` for a host name that may have several IP addresses.
 
     Args:
-        on_tcp: called as soon as the TCP connection is open. The host must then be an IP address.
+        on_tcp: called as soon as the TCP connection is open.
 
     Raises:
         BrokerUnavailable: with the cause, within ``timeout_ms``.
@@ -792,10 +782,7 @@ async def connect(
     connection = BrokerConnection(HostPort(host, port), frame_bytes_max, advice=advice)
     try:
         async with asyncio.timeout(timeout_ms / 1000):
-            if on_tcp is not None:
-                connected = await _open_socket(host, port)
-                on_tcp()
-            await connection.open(tls, connected)
+            await connection.open(tls, connected, on_tcp)
             response = await connection.api_versions()
             connection.versions = response.versions
             if response.position is not None and has_position(response.versions):

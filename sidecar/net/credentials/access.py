@@ -9,8 +9,8 @@ import asyncio
 import copy
 import logging
 import ssl
+from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -83,17 +83,25 @@ def resolved_address_of(transport: asyncio.BaseTransport | None) -> str:
     return str(HostPort(peer[0], peer[1])) if peer else ""
 
 
-async def open_transport(protocol: asyncio.Protocol, tls: ClientTls | None, **where: Any) -> None:
+async def open_transport(
+    protocol: asyncio.Protocol, tls: ClientTls | None, on_tcp: Callable[[], None] | None = None, **where: Any
+) -> None:
     """Opens a connection to a broker for an asyncio protocol, with TLS if ``tls`` is given. The caller must set a
     timeout.
 
     Args:
+        on_tcp: called as soon as the TCP connection is open, before the end of the TLS handshake.
         where: ``host`` and ``port``, or ``sock``, as for ``loop.create_connection``.
 
     Raises:
         OSError: the connection or its TLS handshake has failed.
     """
-    connect = partial(asyncio.get_running_loop().create_connection, **where)
+
+    async def connect(factory: Callable[[], asyncio.Protocol]) -> None:
+        await asyncio.get_running_loop().create_connection(factory, **where)
+        if on_tcp is not None:
+            on_tcp()
+
     if tls is None:
         await connect(lambda: protocol)
     else:

@@ -182,7 +182,7 @@ def test_the_death_of_the_sidecar_is_reported_at_once(cluster):
 def test_a_command_that_goes_past_the_sidecar_is_warned(cluster):
     code, _, errors = ended(started("--bootstrap", cluster.bootstrap, "--", "true"))
     assert code == 0
-    assert "no client connected to the sidecar" in errors
+    assert "no client sent a request to the sidecar" in errors
 
 
 @pytest.mark.parametrize("closed", [(0,), (1,), (0, 1, 2)], ids=str)

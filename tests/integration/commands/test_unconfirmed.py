@@ -123,7 +123,7 @@ def test_it_waits_for_a_command_that_bypasses_the_sidecar(cluster):
         cluster.lag(4000, broker=2)
         code, errors = ends(process)
     assert (code, has_topic(cluster, 2)) == (0, True), errors
-    assert "no client connected to the sidecar, so the command either did not need Kafka or" in errors
+    assert "no client sent a request to the sidecar, so the command either did not need Kafka or" in errors
 
 
 def test_a_command_may_stop_its_cluster():

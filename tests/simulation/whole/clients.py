@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import math
 from dataclasses import dataclass, field
+from functools import partial
 
 from tests.simulation.whole.cluster import BROKERS, CLIENT_ID
 from tests.simulation.whole.logins import PLAIN, LoginFailed, log_in
@@ -205,6 +206,18 @@ class Client:
         correlation_id = next(self._correlation_ids)
         self._writer.write(request(api_key, version, correlation_id, body, about=self._client_id))
         return correlation_id, api_key, version
+
+    def send_bytes(self, data):
+        self._writer.write(data)
+
+    def reset(self):
+        """Ends the connection with a TCP reset, which follows the data that was sent."""
+        link = self._writer.transport
+        other = link.peer
+        link.peer = None
+        loop = asyncio.get_running_loop()
+        breaks = partial(loop.call_soon, lambda: other.ended or other.breaks(ConnectionResetError()))
+        loop.clock.arrive_at(loop.time() + loop.latency_s, breaks)
 
     async def receive(self, correlation_id, api_key, version):
         payload = await self._reader.readexactly(int.from_bytes(await self._reader.readexactly(4)))

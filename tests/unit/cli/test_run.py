@@ -87,6 +87,12 @@ def test_usage_error_exits_with_125_unless_there_is_clearly_no_command(line: str
     assert (result.exit_code, "Error: " in result.stderr) == (code, True)
 
 
+@pytest.mark.parametrize("command", [(), ("",), ("", "plan")], ids=repr)
+def test_an_empty_command_is_a_usage_error(command: tuple[str, ...]) -> None:
+    result = run("--bootstrap", "127.0.0.1:9", "--", *command)
+    assert (result.exit_code, "the COMMAND after -- is empty" in result.stderr) == (125, True)
+
+
 @pytest.mark.parametrize(
     ("options", "expected"),
     [

@@ -162,19 +162,22 @@ def _lacks_topics(request: Body) -> list[Describe]:
 # ACLs
 
 
-def _acl(acl: Body, pattern_field: str) -> Subject:
+def acl_subject(acl: Body, pattern_field: str) -> Subject:
+    """Returns the identity of an ACL. CreateAcls and DeleteAcls have different names for the ``pattern_field``."""
     fields = ("resource_type", "resource_name", "principal", "host", "operation", "permission_type")
     return ("acl", acl.get(pattern_field, _LITERAL), *(acl[name] for name in fields))
 
 
 def _created_acls(request: Body, response: Body) -> Records:
     results = zip(request["creations"], response["results"], strict=False)
-    return {_acl(acl, "resource_pattern_type"): _succeeded(result) for acl, result in results if was_written(result)}
+    return {
+        acl_subject(acl, "resource_pattern_type"): _succeeded(result) for acl, result in results if was_written(result)
+    }
 
 
 def _deleted_acls(request: Body, response: Body) -> Records:
     matching = (acl for result in response["filter_results"] for acl in result["matching_acls"])
-    return {_acl(acl, "pattern_type"): _succeeded(acl) for acl in matching}
+    return {acl_subject(acl, "pattern_type"): _succeeded(acl) for acl in matching}
 
 
 def _lacks_acls(request: Body) -> list[Describe]:

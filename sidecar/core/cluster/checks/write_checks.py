@@ -347,6 +347,9 @@ def _has_configs(changes: list[Body], source: int | None, response: Body, *, rep
 
 def _has_config(change: Body, config: Body | None) -> CheckResult:
     operation = change.get("config_operation", _SET)
+    if operation is None:
+        # A later write has replaced the key (see `written_objects`).
+        return CheckResult.SHOWN
     if operation == _DELETE or change["value"] is None:
         return _shown_if(config is None)
     if config is None:
@@ -378,11 +381,13 @@ def _parsed(value: str) -> list[str | Decimal]:
     return [parsed(item.strip()) for item in value.split(",") if item.strip()]
 
 
+def quota_entity(entry: Body) -> frozenset[tuple[str, str | None]]:
+    """Returns the entity of an entry in an AlterClientQuotas request or response."""
+    return frozenset((part["entity_type"], part["entity_name"]) for part in entry["entity"])
+
+
 def quotas(request: Body, response: Body) -> Checks:
     """Yields the checks of an AlterClientQuotas request."""
-
-    def entity(entry: Body) -> frozenset[tuple[str, str | None]]:
-        return frozenset((part["entity_type"], part["entity_name"]) for part in entry["entity"])
 
     def has_quotas(changes: list[Body], shown: Body) -> CheckResult:
         values = {value["key"]: value["value"] for entry in shown["entries"] or () for value in entry["values"]}
@@ -390,11 +395,11 @@ def quotas(request: Body, response: Body) -> Checks:
             all(values.get(change["key"]) == (None if change["remove"] else change["value"]) for change in changes)
         )
 
-    written = {entity(entry) for entry in filter(was_written, response["entries"])}
+    written = {quota_entity(entry) for entry in filter(was_written, response["entries"])}
     for entry in request["entries"]:
-        if entity(entry) in written:
+        if (entity := quota_entity(entry)) in written:
             # Match type 0 is an exact name, 1 the default entity.
-            parts = [{"entity_type": t, "match_type": int(name is None), "match": name} for t, name in entity(entry)]
+            parts = [{"entity_type": t, "match_type": int(name is None), "match": name} for t, name in entity]
             describe = {"components": parts, "strict": True}
             yield Describe(ApiKey.DESCRIBE_CLIENT_QUOTAS, describe, partial(has_quotas, entry["ops"]))
 
@@ -442,10 +447,24 @@ def deleted_acls(request: Body, response: Body) -> Checks:
     """Yields the checks of a DeleteAcls request."""
     for acls, result in zip(request["filters"], response["filter_results"], strict=False):
         if was_written(result):
-            gone = {name: acls[name] for name in _ACL_FIELDS if name in acls}
-            yield Describe(
-                ApiKey.DESCRIBE_ACLS, gone, lambda shown: _result_of_error(shown) or _shown_if(not shown["resources"])
-            )
+            yield _lacks_acls({name: acls[name] for name in _ACL_FIELDS if name in acls})
+
+
+def each_deleted_acl(request: Body, response: Body) -> Checks:
+    """Yields a check for each ACL that a DeleteAcls request has matched.
+
+    Unlike the request's filters, these checks do not match other ACLs that are created later.
+    """
+    for result in response["filter_results"]:
+        for acl in filter(was_written, result["matching_acls"]):
+            pattern = {"pattern_type_filter": acl["pattern_type"]} if "pattern_type" in acl else {}
+            yield _lacks_acls({**acl_filter(acl), **pattern})
+
+
+def _lacks_acls(gone: Body) -> Describe:
+    return Describe(
+        ApiKey.DESCRIBE_ACLS, gone, lambda shown: _result_of_error(shown) or _shown_if(not shown["resources"])
+    )
 
 
 def credentials(request: Body, response: Body) -> Checks:

@@ -20,21 +20,23 @@ class Doubt(IntEnum):
     NONE = 0
     STILL_LOG = 1
     UNPROVABLE = 2
-    NEVER_REACHED = 3
-    STOPPED = 4
-    UNCHECKED = 5
+    UNANSWERED = 3
+    NEVER_REACHED = 4
+    STOPPED = 5
+    UNCHECKED = 6
     """The broker reports no metadata offset, and the sidecar has no checks for the write."""
-    DENIED = 6
+    DENIED = 7
     """The broker reports no metadata offset, and refuses a check because the sidecar's login lacks a permission."""
-    NEEDS_HEAD = 7
+    NEEDS_HEAD = 8
     """Only the log head could confirm the write, and the cluster refuses DescribeQuorum."""
-    LATE = 8
+    LATE = 9
     """The write may still be confirmed. This is the only doubt that is worth a wait."""
 
 
 EXCUSES: Final = {
     Doubt.STILL_LOG: "because the metadata log stands still, and only a later record would confirm them",
     Doubt.UNPROVABLE: "because no login can confirm them on this cluster; all that can be read back is visible there",
+    Doubt.UNANSWERED: "because a request got no response, and the sidecar cannot read the head of the metadata log",
     Doubt.NEVER_REACHED: "which this sidecar has never reached",
     Doubt.STOPPED: "because every broker refuses connections, as if the cluster had been stopped",
 }

@@ -6,7 +6,7 @@ of the later write take their place, because a broker gets the changes of one ob
 """
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
@@ -14,38 +14,17 @@ from tidegate.codec.headers import request_body_offset, response_body_offset
 from tidegate.codec.pausing import Pausing
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table, response_table
-from tidegate.sidecar.core.cluster.checks.write_checks import Check, CheckResult, Describe
+from tidegate.sidecar.core.cluster.checks.older_objects import Subject
+from tidegate.sidecar.core.cluster.checks.write_checks import Body, Check, CheckResult, Describe
 from tidegate.sidecar.core.cluster.checks.write_table import WRITES
+from tidegate.sidecar.core.cluster.ids import NEVER, Seq
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.events import NoAnswer
 from tidegate.sidecar.core.exchanges.exchange import Request
-from tidegate.sidecar.core.exchanges.names import Names
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier
 
 PART_ITEMS: Final = 200
-"""The largest number of topics that one check asks for."""
-_CONFIGS: Final = (ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS)
-_ITEMS: Final[Mapping[int, tuple[str, str]]] = {
-    ApiKey.CREATE_TOPICS: ("topics", "name"),
-    ApiKey.CREATE_PARTITIONS: ("results", "name"),
-    ApiKey.DELETE_TOPICS: ("responses", "name"),
-    ApiKey.ELECT_LEADERS: ("replica_election_results", "topic"),
-    ApiKey.ALTER_PARTITION_REASSIGNMENTS: ("responses", "name"),
-    **dict.fromkeys(_CONFIGS, ("responses", "resource_name")),
-}
-"""For each write that names topics: the list of results in its response, and the field that has a result's name."""
-_TOKENS: Final = (ApiKey.CREATE_DELEGATION_TOKEN, ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN)
-_LEADERS: Final = (ApiKey.ELECT_LEADERS, ApiKey.ALTER_PARTITION_REASSIGNMENTS)
-_OVERWRITES: Final[Mapping[int, tuple[int, ...]]] = {
-    ApiKey.CREATE_TOPICS: (ApiKey.DELETE_TOPICS,),
-    ApiKey.CREATE_PARTITIONS: (),
-    ApiKey.DELETE_TOPICS: (ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS, *_LEADERS, *_CONFIGS),
-    ApiKey.CREATE_ACLS: (ApiKey.DELETE_ACLS,),
-    ApiKey.DELETE_ACLS: (ApiKey.CREATE_ACLS,),
-    **dict.fromkeys(_CONFIGS, _CONFIGS),
-    **dict.fromkeys(_LEADERS, _LEADERS),
-    **dict.fromkeys(_TOKENS[1:], _TOKENS),
-}
+"""The largest number of topics that one check asks for. So many objects are handled in one step."""
 _PERMISSIONS: Final[Mapping[int, str]] = {
     ApiKey.METADATA: "Describe on the changed topics",
     ApiKey.DESCRIBE_CONFIGS: "DescribeConfigs on the changed resources",
@@ -54,9 +33,48 @@ _PERMISSIONS: Final[Mapping[int, str]] = {
 """The permission that a check needs. The checks that are not listed need Describe on the cluster."""
 
 
-def overwritten_by(api_key: int) -> tuple[int, ...]:
-    """Returns the APIs of the earlier writes whose checks may fail for good after a write of this API."""
-    return _OVERWRITES.get(api_key, (api_key,))
+class LatestWrites:
+    """Remembers when each object was last written. `written_objects` explains the paths of objects.
+
+    Attributes:
+        count: the number of objects.
+    """
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._by_parent: dict[Subject, dict[Any, Seq]] = {}
+
+    def record(self, path: Subject, written: Seq) -> Seq:
+        """Records that a write has replaced an object. Returns when the object was written before, or `NEVER`."""
+        parts = self._by_parent.setdefault(path[:-1], {})
+        before = parts.get(path[-1], NEVER)
+        self.count += before == NEVER
+        parts[path[-1]] = max(before, written)
+        return before
+
+    def is_replaced(self, path: Subject, after: Seq) -> bool:
+        """Returns whether a later write has replaced the object, or an object that contains it."""
+        return any(self._by_parent.get(path[:at], {}).get(path[at], NEVER) > after for at in range(len(path)))
+
+    def replaced_parts(self, path: Subject, after: Seq) -> set[Any]:
+        """Returns the parts of an object that later writes have replaced, such as the keys of a topic's configs."""
+        return {part for part, written in self._by_parent.get(path, {}).items() if written > after}
+
+    def clear(self) -> None:
+        """Forgets all objects."""
+        self.count = 0
+        self._by_parent.clear()
+
+
+class Recorded(NamedTuple):
+    """What a write has changed.
+
+    Attributes:
+        replaced: the `FinalChecks.received` of the writes whose objects this write has replaced.
+    """
+
+    resources: set[Subject]
+    replaced: set[Seq]
 
 
 class FinalChecks:
@@ -66,64 +84,116 @@ class FinalChecks:
         checks: an entry of None stands for a part of the write that cannot be checked.
         shows_effect: a broker that passes the checks has also applied the write.
         is_readable: False if the request or the response could not be decoded.
+        received: the sequence number of the write's response, which orders the writes.
+        is_recorded: `record_next_part` has finished.
+        checked: the resources for which checks have been built.
     """
 
-    def __init__(self, request: Request, response: bytes, names: Names, *, is_repeat: bool) -> None:
+    def __init__(
+        self, request: Request, response: bytes, latest: LatestWrites, received: Seq, *, is_repeat: bool
+    ) -> None:
         self.api_key = request.api_key
         self.size = len(request.payload) + len(response)
+        self.is_readable = True
+        self.is_recorded = False
+        self._latest = latest
+        self.received = received
+        self._is_repeat = is_repeat
+        self._messages = request.api_version, request.payload, response
+        # The generators refer to this object. If they were created earlier, that cycle would keep the bytes of every
+        # confirmed write until the next garbage collection.
+        self._recording: Pausing[Recorded] | None = None
+        self.discard()
+
+    def discard(self) -> None:
+        """Discards the checks, so that `build_next_part` builds them again."""
         self.checks: list[Check] = [None]
         self.shows_effect = False
-        self.is_readable = True
-        self._names = names
-        self._is_repeat = is_repeat
-        self._overwritten: set[str] = set()
-        self._is_overwritten = False
-        self._messages = request.api_version, request.payload, response
+        self.checked: set[Subject] = set()
         self._building: Pausing[None] | None = None
 
-    def leave_out(self, later: Names) -> bool:
-        """Leaves out the objects that a later write has changed. Returns whether there are any."""
-        if self.api_key not in _ITEMS or (self._names.prefixes and later.prefixes):
-            overlaps = self._names.overlaps(later)
-            self._is_overwritten |= overlaps
-            return overlaps
-        shared = self._names.exact & later.exact
-        self._overwritten.update(text for _, text in shared)
-        return bool(shared)
+    def record_next_part(self) -> Recorded | None:
+        """Does the next step of adding the write's objects to `LatestWrites`. Returns None unless it was the last."""
+        self._recording = self._recording or self._record()
+        try:
+            next(self._recording)
+        except StopIteration as done:
+            self.is_recorded = True
+            return Recorded(*done.value)
+        return None
 
     def build_next_part(self) -> bool:
         """Does the next step of building `checks`. Returns True once they are complete."""
-        # The generator refers to this object. If it were created earlier, that cycle would keep the bytes of every
-        # confirmed write until the next garbage collection.
-        self._building = self._building or self._build(*self._messages)
+        self._building = self._building or self._build()
         return next(self._building, True) is True
 
-    def _build(self, version: int, request: bytes, response: bytes) -> Pausing[None]:
+    def _decode(self) -> Pausing[tuple[Body, Body] | None]:
         key = self.api_key
+        version, request, response = self._messages
         try:
             written, _ = yield from read_piecewise(request, request_body_offset(request), request_table(key), version)
             start = response_body_offset(response, key, version)
             results, _ = yield from read_piecewise(response, start, response_table(key), version)
         except CodecError:
             self.is_readable = False
+            return None
+        return written, results
+
+    def _record(self) -> Pausing[Recorded]:
+        recorded = Recorded(set(), set())
+        bodies = yield from self._decode()
+        for number, each in enumerate(WRITES[self.api_key].objects(*bodies) if bodies else (), 1):
+            if each.is_changed:
+                recorded.replaced.add(self._latest.record(each.path, self.received))
+                recorded.resources.add(each.path[:2])
+            if number % PART_ITEMS == 0:
+                yield
+        return recorded
+
+    def _build(self) -> Pausing[None]:
+        if (bodies := (yield from self._decode())) is None:
             return
-        row = WRITES[key]
+        row = WRITES[self.api_key]
+        written, results = bodies
+        is_replaced = yield from self._leave_out_replaced(written, results)
         checks: list[Check] = []
-        for part in [] if self._is_overwritten else self._parts(results):
-            checks += row.checks(written, part)
-            yield
-        if self._is_repeat and not (checks or self._is_overwritten or self._overwritten):
+        for part in _parts(results, row.topic_results):
+            for check in (row.final_checks or row.checks)(written, part):
+                checks.append(check)
+                if row.topic_results or len(checks) % PART_ITEMS == 0:
+                    yield
+        if self._is_repeat and not (checks or is_replaced):
             # The client relies on somebody else's change, and the response does not describe that change.
             return
         self.checks = checks
         self.shows_effect = not checks or row.shows_effect(written)
 
-    def _parts(self, response: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-        if self.api_key not in _ITEMS:
-            return [response]
-        field, name = _ITEMS[self.api_key]
-        items = [item for item in response[field] if item[name] not in self._overwritten]
-        return [{**response, field: items[at : at + PART_ITEMS]} for at in range(0, len(items), PART_ITEMS)]
+    def _leave_out_replaced(self, request: Body, response: Body) -> Pausing[bool]:
+        """Edits the decoded write, so that its checks ignore what later writes have replaced. Returns whether they
+        have replaced a whole object.
+        """
+        replaced = []
+        for number, each in enumerate(WRITES[self.api_key].objects(request, response), 1):
+            if self._latest.is_replaced(each.path, self.received):
+                replaced.append(each)
+            else:
+                self.checked.add(each.path[:2])
+                each.leave_out_parts(self._latest.replaced_parts(each.path, self.received))
+            if number % PART_ITEMS == 0:
+                yield
+        # `objects` iterates over the lists that these calls shorten, so they come afterwards.
+        for number, each in enumerate(replaced, 1):
+            each.leave_out()
+            if number % PART_ITEMS == 0:
+                yield
+        return bool(replaced)
+
+
+def _parts(response: Body, field: str | None) -> list[Body]:
+    if field is None:
+        return [response]
+    items = response[field]
+    return [{**response, field: items[at : at + PART_ITEMS]} for at in range(0, len(items), PART_ITEMS)]
 
 
 class FinalVerifier(BrokerVerifier):

@@ -6,46 +6,53 @@ in `GivenUpBrokers`. It lasts at most `WAIT_MS_MAX`, and ends with a `Verdict`. 
 
 - Normally, the sidecar waits for a broker only while that broker keeps advancing its metadata offset.
 - A *strict* wait decides the exit code of `run -- COMMAND`. It lasts while any broker may still be confirmed, and it
-  repeats the checks for the `UnfoundWrites`.
+  repeats the checks for the `UnfoundWrites`. It also waits for the writes that were in flight or held when it began.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NEVER, UNLISTED, NodeId, broker_names
 from tidegate.sidecar.core.cluster.view import Broker, View
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
+from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Awaited, DelayedOperation, Probes
 from tidegate.sidecar.core.routing.writes.doubts import EXCUSES, Doubt, listed_brokers
-from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites, lacking
+from tidegate.sidecar.core.routing.writes.pending_writes import lacking
 from tidegate.sidecar.core.routing.writes.verdict import Verdict
 from tidegate.sidecar.core.routing.writes.write import Write
+from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 
 WAIT_MS_MAX: Final = 30_000
 STANDSTILL_MS: Final = 10_000
 """Unless the wait is strict, the sidecar stops waiting for a broker whose metadata offset has not advanced for this
 long. A healthy broker can stay at one offset for seconds, while it creates the logs for one batch of topics.
 """
+RESPONSE_MS_MAX: Final = 20_000
+"""How long a strict wait expects the response to a write. The rest of the wait is left for reaching the log head."""
+OPEN_CHECK_MS: Final = 20
+"""The interval at which a strict wait checks whether the writes that were in flight or held have ended."""
 WARN_AFTER_MS: Final = 2000
 _ENDING: Final = "ending although the last metadata changes are not known to be applied on"
 
 
 class FinalWait(DelayedOperation):
-    """Waits until each acknowledged metadata write has reached every broker. The wait starts when the program has
+    """Waits until each metadata write of the program has reached every broker. The wait starts when the program has
     ended.
 
     Attributes:
         failures: the doubt about each broker that has made a strict wait fail. The caller has to report them.
     """
 
-    def __init__(self, purgatory: Purgatory, pending: PendingWrites) -> None:
+    def __init__(self, barrier: WriteBarrier) -> None:
         super().__init__(0.0, 0.0)
-        self.verdict = Verdict(purgatory, pending.lifecycle)
+        self.verdict = Verdict(barrier)
         self.failures: dict[NodeId, Doubt] = {}
-        self._purgatory = purgatory
-        self._cluster = purgatory.cluster
-        self._pending = pending
+        self._purgatory = barrier.purgatory
+        self._cluster = barrier.purgatory.cluster
+        self._pending = barrier.pending
         self._is_strict = False
+        self._warns_after_shutdown = False
         self._moved_ms: dict[NodeId, float] = {}
         self._warn_at_ms = NEVER_MS
         self._begun = NEVER
@@ -61,7 +68,7 @@ class FinalWait(DelayedOperation):
         """Forgets when a broker that has left the cluster last advanced."""
         self._moved_ms.pop(node_id, None)
 
-    def begin(self, *, is_strict: bool) -> None:
+    def begin(self, connections: Iterable[ClientConnection], *, is_strict: bool) -> None:
         """Starts waiting for the brokers. Call this when the program has ended."""
         if not self.is_waiting:
             self._is_strict = is_strict
@@ -70,6 +77,7 @@ class FinalWait(DelayedOperation):
             self.deadline_ms = self.since_ms + WAIT_MS_MAX
             self._warn_at_ms = self.since_ms + WARN_AFTER_MS
             self._pending.is_silent = True
+            self.verdict.program_ended(connections, is_strict=is_strict)
             self._purgatory.add(self)
 
     def try_complete(self, woken_by: View) -> None:
@@ -81,6 +89,10 @@ class FinalWait(DelayedOperation):
             purgatory.pause(self)
             return
         if self._is_strict:
+            if now_ms >= self.since_ms + RESPONSE_MS_MAX:
+                self.verdict.stop_awaiting_responses()
+            if self.verdict.has_open_writes:
+                retry_ms = min(retry_ms, now_ms + OPEN_CHECK_MS)
             writes = self.verdict.writes()
             doubts = self.verdict.doubts(refused_after=self._begun)
             until_ms = {node_id: NEVER_MS for node_id, doubt in doubts.items() if doubt is Doubt.LATE}
@@ -95,6 +107,8 @@ class FinalWait(DelayedOperation):
         list_ms = min((write.request_list() for write in writes), default=NEVER_MS)
         if node_ids := frozenset(until_ms.keys() - {UNLISTED}):
             self._watch(writes, node_ids, min(retry_ms, self._warn_at_ms, *until_ms.values()))
+        elif self._is_strict and self.verdict.has_open_writes:
+            purgatory.watch(self, NOTHING, retry_ms)
         elif list_ms != NEVER_MS and (self._is_strict or now_ms < self.since_ms + STANDSTILL_MS):
             purgatory.watch(self, Awaited(key=self._cluster.lists), list_ms)
         elif updating := self._updating_coordinators():
@@ -108,15 +122,28 @@ class FinalWait(DelayedOperation):
         """
         self._purgatory.remove(self)
         self._pending.is_silent = False
+        # Only a strict wait includes the writes that are in flight or held, but the shutdown gives them some time too.
+        self._warns_after_shutdown = not self._is_strict and self.verdict.has_open_writes
+        for text in () if self._warns_after_shutdown else self._judge():
+            self._warn(text)
+
+    def warnings_after_shutdown(self) -> list[str]:
+        """Returns the warnings that the end of the wait has left out, because some writes were in flight or held."""
+        return self._judge() if self._warns_after_shutdown else []
+
+    def _judge(self) -> list[str]:
+        """Sets ``failures`` if the wait is strict, and returns the warnings about all other doubts."""
+        warnings = []
         doubts = self.verdict.doubts(refused_after=self._begun if self._is_strict else NEVER)
         failures = {node_id: doubt for node_id, doubt in doubts.items() if doubt not in EXCUSES}
         if self._is_strict:
             self.failures = failures
         elif failures:
-            self._warn(f"{_ENDING} {broker_names(list(failures))}")
+            warnings.append(f"{_ENDING} {broker_names(list(failures))}")
         for excuse, text in EXCUSES.items():
             if node_ids := [node_id for node_id, doubt in doubts.items() if doubt is excuse]:
-                self._warn(f"{_ENDING} {broker_names(node_ids)}, {text}")
+                warnings.append(f"{_ENDING} {broker_names(node_ids)}, {text}")
+        return warnings
 
     def _watch(self, writes: Sequence[Write], node_ids: frozenset[NodeId], retry_ms: float) -> None:
         needs_head = any(write.bound.head_promised for write in writes)
@@ -134,6 +161,7 @@ class FinalWait(DelayedOperation):
         writes = pending.lifecycle.unapplied
         # A pending write that is confirmed may be about to become an unapplied write.
         writes += [write.until_applied() for write in pending.writes if write.deleted or write.creates_logs]
+        writes = [write for write in writes if pending.lifecycle.is_before_the_end(write.arrived)]
         brokers = filter(pending.given_up.is_worth_waiting_for, listed_brokers(self._cluster))
         return frozenset(broker.node_id for broker in lacking(writes, brokers))
 

@@ -34,6 +34,7 @@ from collections.abc import Sequence
 from operator import add
 from typing import Final
 
+from tidegate.sidecar.core.cluster.ids import NEVER, Seq
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.names import Names
 from tidegate.sidecar.core.routing.purgatory import Purgatory
@@ -61,12 +62,14 @@ class Lifecycle:
         pending: the pending writes, in the order in which their responses were sent.
         expired: the expired writes, merged into one `Write` without names.
         unfound: the writes that `FinalWait` has to take up again.
+        program_ended: the sequence number of the event `ProgramEnded`; `NEVER` until then.
     """
 
     def __init__(self, purgatory: Purgatory, given_up: GivenUpBrokers) -> None:
         self.pending: list[Write] = []
         self.expired: Write | None = None
         self.unfound = UnfoundWrites(purgatory)
+        self.program_ended = NEVER
         self._unapplied: deque[tuple[float, Write]] = deque(maxlen=WRITES_MAX)
         self._purgatory = purgatory
         self._given_up = given_up
@@ -85,7 +88,14 @@ class Lifecycle:
         """Returns whether `FinalWait` has to confirm a write. Auto-created topics count only if a client of this
         sidecar may have created them, and only while the cluster supports pending writes.
         """
-        return not write.is_foreign and (write.delays_metadata or self.supports_pending)
+        is_own = not write.is_foreign and self.is_before_the_end(write.arrived)
+        return is_own and (write.delays_metadata or self.supports_pending)
+
+    def is_before_the_end(self, arrived: Seq) -> bool:
+        """Returns whether a request has arrived while the program was running. A later request comes from some process
+        that the program has left behind.
+        """
+        return self.program_ended == NEVER or arrived < self.program_ended
 
     @property
     def unconfirmed(self) -> Sequence[Write]:

@@ -70,6 +70,7 @@ class Write(DelayedOperation):
         is_repeat: the response says that the same change had been made earlier.
         topics_existed: the write is a CreateTopics whose topics all existed already.
         session_name: the writer's session; None if there is no single writer.
+        arrived: the sequence number of the event in which the request arrived. For merged writes, it is the earliest.
         received: the sequence number of the event in which the sidecar learned of the write.
         acknowledged: the sequence number of the event in which the write became pending; `NEVER` until then.
         bound: the metadata offset from which a broker has the write. It is a promise (see `Bound`) until `resolve` or
@@ -107,7 +108,7 @@ class Write(DelayedOperation):
         self.is_repeat = False
         self.topics_existed = False
         self.session_name: str | None = None
-        self.received = self._purgatory.turn.seq
+        self.arrived = self.received = self._purgatory.turn.seq
         self.acknowledged = NEVER
         self.bound = Bound()
         self.head: Head | None = None
@@ -146,6 +147,7 @@ class Write(DelayedOperation):
         write.creates_logs = write.changes_partitions and write.needs_effect and outcome is not WriteOutcome.ALREADY_SO
         write.is_access = request.session_effect is SessionEffect.HEAD_EFFECTIVE
         write.session_name = exchange.connection.session_name
+        write.arrived = exchange.arrived
         write._writer = exchange.connection
         write.is_repeat = outcome is WriteOutcome.ALREADY_SO
         write.topics_existed = request.api_key == ApiKey.CREATE_TOPICS and write.is_repeat
@@ -335,6 +337,7 @@ class Write(DelayedOperation):
         merged.is_foreign = self.is_foreign and later.is_foreign
         merged.is_access = self.is_access or later.is_access
         merged.session_name = self.session_name if self.session_name == later.session_name else None
+        merged.arrived = min(self.arrived, later.arrived)
         merged.acknowledged = self.acknowledged
         merged.bound = self.bound.capture()
         merged.bound.include(later.bound)

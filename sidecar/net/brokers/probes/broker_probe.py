@@ -27,6 +27,7 @@ from tidegate.sidecar.core.cluster.events import (
     HeadFailed,
     HeadReceived,
     LoginRefused,
+    PortAccepts,
     PositionReceived,
     ProbeClosed,
     ProbeDelayed,
@@ -136,6 +137,9 @@ class BrokerProbe:
         self._cluster = probes.cluster
         self._admission = Admission()
         self._probe_connection: BrokerConnection | None = None
+        self._was_probed = False
+        # The latest attempt to open the probe connection was accepted, and was then closed or led elsewhere.
+        self._was_turned_away = False
         self._trial = ProbeTrial(self._open_without_login, self._replace_probe_connection)
         self._running_trial: asyncio.Task[None] | None = None
         # The task of the probe in flight, if that probe is also sent to the broker's other IP addresses.
@@ -596,6 +600,7 @@ class BrokerProbe:
         """Makes ``connection`` the probe connection, and reports `ProbeOpened` to the core."""
         address = connection.resolved_address
         self._probe_connection = connection
+        self._was_probed = True
         self.fault = None
         self._connections[connection] = self._probe_connection_lost
         self._others.remove(address)
@@ -611,7 +616,10 @@ class BrokerProbe:
         self._replacement = None
         if connection is None:
             addresses = await self._addresses()
-            connection = await self._connector.open(self.address.server, addresses, priority, self._next_address)
+            # A tunnel that has closed its last connection may take seconds to close this one too.
+            on_tcp = None if self._was_probed or self._was_turned_away else partial(self._report_port, accepts=True)
+            server = self.address.server
+            connection = await self._connector.open(server, addresses, priority, self._next_address, on_tcp)
         self.address.keep(connection.address)
         self.address.was_tried.set()
         try:
@@ -637,6 +645,9 @@ class BrokerProbe:
                 raise BrokerUnavailable("login", str(error)) from error
             return await self._open_probe_connection(None, Priority.PROBE, again=True)
         return connection
+
+    def _report_port(self, *, accepts: bool) -> None:
+        self._owner.handle(PortAccepts(self.node_id, accepts))
 
     async def _next_address(self, dialled: Sequence[HostPort]) -> HostPort:
         """Waits until DNS returns a new IP address for the broker, and returns that address. ``dialled`` lists the
@@ -719,6 +730,9 @@ class BrokerProbe:
         self.address.forget()
         if (throttle := self._owner.log_throttle) is not None:
             throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause), self._subject)
+        self._was_turned_away = error.is_early_close or error.cause not in ("connect", "resolve", "timeout")
+        if self._was_turned_away and not self._was_probed:
+            self._report_port(accepts=False)
         self._owner.handle(ProbeClosed(self.node_id, error.cause, error.is_refused))
         # Report the outage here too. After an outage that was too short for the sidecar's port to refuse connections,
         # `record_accepting_address` is not called.

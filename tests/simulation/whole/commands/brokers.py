@@ -1,28 +1,39 @@
-"""Adds to the cluster what only a command's seeds need: slow log creation, hidden offsets, and rejected logins."""
+"""Adds to the cluster what only a command's seeds need: slow logs, hidden offsets, rejected logins, tunnels."""
 
 import asyncio
 import contextlib
 from dataclasses import replace
+from types import SimpleNamespace
 from unittest.mock import patch
 
-from tests.simulation.whole.cluster import Cluster, _with_empty_disks
+from tests.simulation.whole.clients import DIRECT, Client
+from tests.simulation.whole.cluster import BROKERS, Cluster, _with_empty_disks
+from tests.simulation.whole.logins import create_scram_user
+from tests.simulation.whole.network import Port
 from tidegate.backend.metadata.reads import dispatch
+from tidegate.backend.metadata.writes.dispatch import WRITES
 from tidegate.backend.net.broker.apis import BrokerApis
 from tidegate.backend.net.broker.publication import Publication
 from tidegate.backend.net.broker.request_handler import BrokerRequestHandler
 from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import peek_request, response_body_offset
 
 
 class CommandCluster(Cluster):
-    """Three brokers and one controller, with logins."""
+    """Three brokers and one controller, with logins.
 
-    def __init__(self, note, *, has_noops, has_offsets):
+    Attributes:
+        closes_at_next_write: the broker that commits the next write closes its connections instead of responding.
+    """
+
+    def __init__(self, note, *, has_noops, hidden):
         super().__init__(note, is_patched=False, controllers=1, has_logins=True)
         if not has_noops:
             self.backend = _with_empty_disks(replace(self.backend.settings, noop_interval_ms=0))
-        self._has_offsets = has_offsets
+        self._hidden = hidden
+        self.closes_at_next_write = False
 
     async def __aenter__(self):
         await super().__aenter__()
@@ -39,9 +50,46 @@ class CommandCluster(Cluster):
         with (
             super().like_kafka(),
             patch.object(dispatch, "list_offsets", from_logs),
-            contextlib.nullcontext() if self._has_offsets else _without_describe_quorum(),
+            self._editing_responses(),
         ):
             yield
+
+    def _editing_responses(self):
+        handle = BrokerApis.handle
+
+        async def respond(apis, payload, client, **named):
+            response = await handle(apis, payload, client, **named)
+            api_key, version, _ = peek_request(payload)
+            if api_key in WRITES and self.closes_at_next_write:
+                self.closes_at_next_write = False
+                self.drop_connections(apis._node_info.node_id)
+            if (edit := _EDITS.get((self._hidden, api_key))) is None:
+                return response
+            start = response_body_offset(response, api_key, version)
+            body = edit(decode_response(api_key, version, response, start))
+            return response[:start] + encode_response(api_key, version, body)
+
+        return patch.object(BrokerApis, "handle", respond)
+
+    async def break_tunnel(self, node_id, tunnel):
+        """Lets the broker's address do one of the `TUNNELS`, or stay silent, until this is cancelled."""
+        loop = asyncio.get_running_loop()
+        port = loop.routes[BROKERS[node_id]] = Port(is_unreachable=tunnel == "drops packets")
+        if tunnel == "leads to another cluster":
+            address = "127.0.0.1", 39091
+            other = Cluster(self.note, is_patched=False, addresses={1: address}, controllers=1, has_logins=True)
+            other.backend = _with_empty_disks(replace(other.backend.settings, cluster_id="AAAAAAAAAAAAAAAAAAAAAg"))
+            async with other:
+                with contextlib.closing(Client(SimpleNamespace(cluster=other), DIRECT, "other", 1)) as client:
+                    await client.open(address)
+                    await client.ask(create_scram_user("job"))
+                loop.routes[BROKERS[node_id]] = other.ports[1]
+                await loop.create_future()
+        elif tunnel == "stays silent":
+            port.backlog = 1
+        elif tunnel.startswith("closes"):
+            port.backlog = 1
+            port.on_readable = lambda: loop.call_later(1.5 if "slowly" in tunnel else 0, port.queue.popleft().close)
 
     def create_logs_slowly(self, node_id, duration_s, then=lambda: None):
         """The broker takes this long to apply its next image with a new topic. It calls ``then`` at the start."""
@@ -84,6 +132,9 @@ class CommandCluster(Cluster):
         self.ports[node_id].is_blocked = True
         self.drop_connections(node_id)
 
+    def committed_value(self, register):
+        return register.value_in(self._look_up_in(self.backend.controllers[3001].controller.image, 1, *register.read()))
+
     def value_at(self, node_id, register, *, is_applied):
         """Returns the register's value in the image that the broker has published, or in the one it has applied."""
         publication = self.backend.broker(node_id).publication
@@ -91,18 +142,12 @@ class CommandCluster(Cluster):
         return register.value_in(self._look_up_in(image, node_id, *register.read()))
 
 
-def _without_describe_quorum():
-    """Returns a patch with which brokers do not offer DescribeQuorum, so that their epoch is no metadata offset."""
-    handle = BrokerApis.handle
+def _without_describe_quorum(versions):
+    """Brokers that do not offer DescribeQuorum have an epoch that is no metadata offset."""
+    return versions | {"api_keys": [each for each in versions["api_keys"] if each["api_key"] != ApiKey.DESCRIBE_QUORUM]}
 
-    async def respond(apis, payload, client, **named):
-        response = await handle(apis, payload, client, **named)
-        api_key, version, _ = peek_request(payload)
-        if api_key != ApiKey.API_VERSIONS:
-            return response
-        start = response_body_offset(response, api_key, version)
-        body = decode_response(api_key, version, response, start)
-        body["api_keys"] = [each for each in body["api_keys"] if each["api_key"] != ApiKey.DESCRIBE_QUORUM]
-        return response[:start] + encode_response(api_key, version, body)
 
-    return patch.object(BrokerApis, "handle", respond)
+_EDITS = {
+    ("offsets", ApiKey.API_VERSIONS): _without_describe_quorum,
+    ("quorum", ApiKey.DESCRIBE_QUORUM): lambda _: {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED},
+}

@@ -1,9 +1,11 @@
 """The exit code of `run -- COMMAND` agrees with the brokers' state, in scripted plans and in seeds."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.simulation.whole.commands.bugs import BUGS
-from tests.simulation.whole.commands.plans import Plan
+from tests.simulation.whole.commands.plans import TUNNELS, Plan
 from tests.simulation.whole.commands.world import COMMANDS_FROM, CommandWorld
 
 pytestmark = [pytest.mark.no_cover, pytest.mark.timeout(600)]
@@ -95,6 +97,98 @@ def test_a_command_without_clients_is_not_awaited_without_a_head_or_a_barrier(na
     world = CommandWorld(COMMANDS_FROM, Plan(bypasses=True, fault="one is late", **named)).run()
     assert (world.doubt, world.unpublished) == (None, {3})
     assert world.waited_s < 0.5
+
+
+OVERLOOKED = {
+    "a held write": Plan(leaves_after_s=1, fault="one is late"),
+    "a held write without a head": Plan(leaves_after_s=1, hidden="head", fault="one is late"),
+    "a held write without offsets": Plan(leaves_after_s=1, hidden="offsets", fault="one is late"),
+    "a write in flight": Plan(leaves_after_s=0, fault="one is late"),
+    "a write without a response": Plan(leaves_after_s=0, resets=True, fault="one is late"),
+    "a paused broker": Plan(fault="one pauses", fault_s=7, is_early=True),
+    "a paused broker without offsets": Plan(hidden="offsets", fault="one pauses", fault_s=7, is_early=True),
+    "an ACL": Plan(hidden="offsets", job="two ACLs, and one deletion", fault="one is late"),
+    "an ACL without a head": Plan(hidden="quorum", job="two ACLs, and one deletion", fault="all lag"),
+    "the deletion of an ACL": Plan(hidden="offsets", job="two ACLs, and one deletion", fault="all lag"),
+    "a quota": Plan(hidden="offsets", job="two quotas, and one removal", fault="one is late"),
+    "a user": Plan(hidden="offsets", job="two users, and one deletion", fault="one is late"),
+    "a config key": Plan(hidden="offsets", job="two config keys, and one removal", fault="one is late"),
+    "a direct write after a test of the port": Plan(bypasses=True, tests_port=True, fault="one is late"),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("plan", OVERLOOKED.values(), ids=OVERLOOKED)
+def test_it_waits_for_a_write_that_is_easy_to_overlook(plan):
+    world = run(plan)
+    assert (world.doubt, world.unpublished, any(world.written.values())) == (None, set(), True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["a held write", "an ACL", "a direct write after a test of the port"])
+def test_it_fails_for_a_write_that_is_easy_to_overlook(name):
+    world = run(replace(OVERLOOKED[name], fault_s=STUCK_S))
+    assert "not known to be applied on broker 3." in world.doubt
+
+
+@pytest.mark.slow
+def test_a_silent_tunnel_is_no_excuse():
+    world = CommandWorld(COMMANDS_FROM, Plan(fault="one is never reached", tunnel="stays silent")).run()
+    assert "not known to be applied on broker 3." in world.doubt
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "plan",
+    [
+        *(Plan(fault="one is never reached", tunnel=tunnel) for tunnel in TUNNELS),
+        Plan(hidden="offsets", job="many ACLs, deleted by principal"),
+        Plan(hidden="quorum", job="many ACLs, deleted by principal"),
+        Plan(hidden="offsets", job="old ACLs deleted by principal, and a new one", fault="one is late", fault_s=4),
+        Plan(hidden="offsets", job="old ACLs deleted by principal, and a new one", fault="one is late", fault_s=10),
+        Plan(hidden="offsets", job="all configs, and one more key", fault="one is late", fault_s=10),
+        Plan(hidden="head", fault="one closes during a write"),
+        Plan(fault="one closes during a write"),
+    ],
+    ids=str,
+)
+def test_an_ordinary_job_exits_with_0(plan):
+    world = run(plan)
+    assert world.doubt is None
+    assert world.waited_s < 5
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("hidden", ["head", "offsets"])
+def test_a_write_without_a_response_gets_a_warning_if_there_is_no_head(hidden):
+    world = run(Plan(hidden=hidden, leaves_after_s=0, resets=True, fault="one is late"))
+    (warning,) = endings(world)
+    assert (world.doubt, "because a request got no response" in warning) == (None, True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("barrier", ["auto", "on_use"])
+@pytest.mark.parametrize("hidden", ["nothing", "head", "offsets"])
+def test_it_does_not_wait_for_the_writes_of_a_daemon(hidden, barrier):
+    world = run(Plan(hidden=hidden, barrier=barrier, daemon=True, fault="one is late", fault_s=5))
+    assert (world.doubt, world.daemon_writes > 1) == (None, True)
+    assert world.waited_s < 12, "the late broker, and the shutdown with a client that stays"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["a held write", "a write in flight", "a paused broker", "an ACL"])
+def test_the_sidecar_of_a_factory_warns_and_does_not_wait(name):
+    world = run(replace(OVERLOOKED[name], is_strict=False, fault_s=STUCK_S))
+    (warning,) = endings(world)
+    assert warning.endswith(" 3")
+    assert world.waited_s < 3.5, "the barrier's timeout"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("hidden", ["nothing", "head", "offsets"])
+def test_the_sidecar_of_a_factory_does_not_warn_of_a_write_that_its_shutdown_confirms(hidden):
+    world = run(Plan(hidden=hidden, is_strict=False, leaves_after_s=0, fault="one is late", fault_s=1))
+    assert (endings(world), world.unpublished) == ([], set())
 
 
 @pytest.mark.slow

@@ -7,11 +7,13 @@ from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS
 from tests.simulation.whole.commands import plans
 from tests.simulation.whole.commands.brokers import CommandCluster
+from tests.simulation.whole.commands.objects import Step
 from tests.simulation.whole.commands.oracles import ORACLES
 from tests.simulation.whole.logins import create_scram_user, keys_without_threads, scram_security
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.run import Run
 from tests.support.simulated_time import elapsed_s
+from tests.unit.sidecar.net.messages import request
 from tidegate.child_sidecar.starting import serve_until, why_no_login, why_unconfirmed
 from tidegate.cli.run_command import DRAIN_MS
 from tidegate.config.sidecar import SidecarConfig
@@ -27,7 +29,10 @@ FAULTY = 3
 class CommandWorld(Run):
     """
     Attributes:
-        written: the value that the command's acknowledged writes have left in each register.
+        written: the value that the command's writes have left in each register. A write without a response counts if
+            the controller has committed it by the exit.
+        has_sent_write: the command has sent a complete write.
+        lacks_response: the sidecar may have got no response to one of the writes.
         doubt: why `run` exits with 4; None if it exits with 0.
         waited_s: the time from the command's end to the exit.
         unapplied: the unfenced brokers that had not applied ``written`` at the exit.
@@ -42,6 +47,9 @@ class CommandWorld(Run):
         self.plan = self.weather = plan or plans.draw(self._dice("plan"))
         self.addresses = {DIRECT: BROKERS}
         self.written = {}
+        self.has_sent_write = self.lacks_response = False
+        self.daemon_writes = 0
+        self._unanswered = []
         self._loop = Network(LateClock(self._dice("clock"), 0.0002), 0.0002)
         self._faults = []
 
@@ -54,13 +62,14 @@ class CommandWorld(Run):
 
     async def _run(self):
         plan = self.plan
-        self.cluster = CommandCluster(self.note, has_noops=plan.has_noops, has_offsets=plan.hidden != "offsets")
+        self.cluster = CommandCluster(self.note, has_noops=plan.has_noops, hidden=plan.hidden)
         with self.cluster.like_kafka(), keys_without_threads():
             async with self.cluster:
                 await self._prepare()
                 await self._run_command()
                 for fault in self._faults:
                     fault.cancel()
+                await asyncio.gather(*self._faults, return_exceptions=True)
 
     async def _ask(self, route, *requests):
         with contextlib.closing(Client(self, route, "command", 1)) as client:
@@ -70,7 +79,9 @@ class CommandWorld(Run):
     async def _prepare(self):
         """Creates an old topic, and the user of the sidecar, as an earlier step of the job."""
         plan, cluster = self.plan, self.cluster
-        await self._ask(DIRECT, _request([Register("topic", "old")], 1))
+        await self._ask(DIRECT, Step((Register("topic", "old"),), 1).request())
+        if plan.job.startswith("old ACLs"):
+            await self._ask(DIRECT, Step(plans.OLD_ACLS, 1).request())
         if plan.hidden == "head":
             # Once the cluster has any ACL, a user without an ACL may not describe it.
             api_key, version, body = Register("acl", "kafka-cluster").write(1, 0)
@@ -82,10 +93,16 @@ class CommandWorld(Run):
         if plan.fault == "one refuses the login":
             self._start(self._get_stuck(FAULTY))
         elif plan.fault == "one is never reached":
-            cluster.block(FAULTY)
+            self._start(cluster.break_tunnel(FAULTY, plan.tunnel))
+            await asyncio.sleep(2)
             self._start(self._get_stuck(FAULTY))
         await self._ask(DIRECT, create_scram_user("job"))
         await asyncio.sleep(0.1)
+        if plan.is_early:
+            self._begin_fault()
+            if plan.fault.endswith("logs"):
+                await self._ask(DIRECT, Step((Register("topic", "early"),), 1).request())
+            await asyncio.sleep(self._dice("early").uniform(0.01, 1))
 
     async def _run_command(self):
         servers = ["{}:{}".format(*BROKERS[1])]
@@ -99,7 +116,7 @@ class CommandWorld(Run):
         bind = app.config.listeners[0].bind
         self.addresses[THROUGH] = dict.fromkeys(BROKERS, (bind.host, bind.port))
         ended = asyncio.create_task(self._command())
-        await serve_until(ended, app, running, DRAIN_MS, is_strict=lambda _: True)
+        await serve_until(ended, app, running, DRAIN_MS, is_strict=lambda _: self.plan.is_strict)
         self.waited_s = elapsed_s() - ended.result()
         self.doubt = why_unconfirmed(app, no_login)
         self.note(f"run exits with {0 if self.doubt is None else f'4: {self.doubt}'}")
@@ -114,14 +131,19 @@ class CommandWorld(Run):
             for broker in self.cluster.backend.brokers.values():
                 broker.replay_delay_ms = round(1000 * plan.fault_s)
             await asyncio.sleep(plan.fault_s)
+        if plan.tests_port:
+            (await asyncio.open_connection(*self.addresses[THROUGH][1]))[1].close()
         with contextlib.closing(Client(self, DIRECT if plan.bypasses else THROUGH, "command", 1)) as client:
             await client.connect()
-            self._begin_fault()
-            for registers, value in plans.JOBS[plan.job]:
-                response = await client.ask(_request(registers, value))
-                results = response.get("topics") or response["responses"]
-                assert not any(result["error_code"] for result in results)
-                self.written |= dict.fromkeys(registers, value)
+            if not plan.is_early:
+                self._begin_fault()
+            await self._write(client)
+            if plan.resets:
+                client.reset()
+        # A process closes its sockets before its parent learns of its exit.
+        await asyncio.sleep(0.002)
+        if plan.daemon:
+            self._start(self._keep_writing())
         if plan.fault == "one begins to refuse the login":
             self._start(self.cluster.reject_logins(FAULTY, plan.fault_s))
             await asyncio.sleep(1)
@@ -134,6 +156,47 @@ class CommandWorld(Run):
         self.note("the command has ended")
         return elapsed_s()
 
+    async def _write(self, client):
+        plan = self.plan
+        if plan.pipelines:
+            client.send(Register("topic", "old").read())
+        for step in plan.steps:
+            may_leave = plan.leaves_after_s is not None and step is plan.steps[-1]
+            if may_leave and plan.leaves_after_s < 0:
+                api_key, version, body = step.request()
+                client.send_bytes(request(api_key, version, 0, body)[:-1])
+                return
+            self.has_sent_write = True
+            self.lacks_response |= plan.resets and (may_leave or plan.pipelines)
+            self._unanswered.append(step)
+            if plan.pipelines:
+                client.send(step.request())
+                await asyncio.sleep(plan.leaves_after_s if may_leave else 0)
+                continue
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(plan.leaves_after_s if may_leave else None):
+                    await self._ask_until_answered(client, step)
+                self.written |= dict.fromkeys(self._unanswered.pop().objects, step.value)
+
+    async def _ask_until_answered(self, client, step):
+        try:
+            response = await client.ask(step.request())
+        except EOFError:
+            await client.connect()
+            await client.ask(step.request())
+        else:
+            results = (each for items in response.values() if isinstance(items, list) for each in items)
+            assert not any(result["error_code"] for result in results), response
+
+    async def _keep_writing(self):
+        await asyncio.sleep(0.01)
+        with contextlib.closing(Client(self, THROUGH, "daemon", 1)) as client, contextlib.suppress(OSError, EOFError):
+            await client.connect()
+            while True:
+                await client.ask(Step((Register("topic", f"daemon-{self.daemon_writes}"),), 1).request())
+                self.daemon_writes += 1
+                await asyncio.sleep(0.2)
+
     def _begin_fault(self):
         plan, cluster = self.plan, self.cluster
         match plan.fault:
@@ -142,6 +205,10 @@ class CommandWorld(Run):
             case "all are late" | "the command stops the cluster" | "the network fails":
                 for node_id in BROKERS:
                     self._start(self._get_stuck(node_id))
+            case "one pauses":
+                self._start(cluster.pause_broker(FAULTY, plan.fault_s))
+            case "one closes during a write":
+                cluster.closes_at_next_write = self.lacks_response = True
             case "one creates logs":
                 cluster.create_logs_slowly(FAULTY, plan.fault_s)
             case "all create logs":
@@ -163,26 +230,21 @@ class CommandWorld(Run):
 
     def _record_brokers(self):
         cluster = self.cluster
+        for register in (each for step in self._unanswered for each in step.objects):
+            self.written[register] = cluster.committed_value(register)
         unfenced = [node_id for node_id in BROKERS if node_id not in cluster.fenced_anywhere()]
 
         def lacks(node_id, *, is_applied):
             # A deleted topic counts as applied once the broker no longer lists it.
             return any(
-                cluster.value_at(node_id, register, is_applied=is_applied and value) != value
+                cluster.value_at(node_id, register, is_applied=is_applied and (value or register.kind != "topic"))
+                != value
                 for register, value in self.written.items()
             )
 
         self.unapplied = {node_id for node_id in unfenced if lacks(node_id, is_applied=True)}
         self.unpublished = {node_id for node_id in unfenced if lacks(node_id, is_applied=False)}
-        self.leaders = cluster.leaders_of(register.topic for register in self.written)
+        self.leaders = cluster.leaders_of(register.topic for register in self.written if register.kind == "topic")
         head = cluster.backend.head_offset
         self.at_head = {node_id for node_id in BROKERS if cluster.backend.broker(node_id).publication.offset >= head}
         self.refusing = {node_id for node_id, port in cluster.ports.items() if port.is_blocked}
-
-
-def _request(registers, value):
-    """Returns one request that writes all these registers. Every broker gets a replica of a new topic."""
-    api_key, version, body = registers[0].write(value, 30_000)
-    if "topics" in body:
-        body["topics"] = [body["topics"][0] | {"name": each.topic, "replication_factor": 3} for each in registers]
-    return api_key, version, body

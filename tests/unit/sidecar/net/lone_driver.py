@@ -5,7 +5,7 @@ In a whole sidecar, the core would order probes of its own, and their events wou
 
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
-from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
+from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, PortAccepts
 from tidegate.sidecar.core_settings import core_of
 from tidegate.sidecar.net.brokers.forwarding.responses import Responses
 from tidegate.sidecar.net.driver import Driver
@@ -17,7 +17,8 @@ class LoneDriver(Driver):
     """A driver that executes no action and sets no timer. Its clock stands still at `clock_ms`.
 
     Attributes:
-        events: the events that the core has handled.
+        events: the events that the core has handled, except those in `ports`.
+        ports: the events `PortAccepts`, which precede the result of a first connection.
         probes, heads: by node id, the `sent` of the latest `Probe` and `ProbeHead` that the core has ordered.
     """
 
@@ -27,11 +28,12 @@ class LoneDriver(Driver):
         self.clock_s = lambda: self.clock_ms / 1000
         self.responses = Responses(self)
         self.events = []
+        self.ports = []
         self.probes = {}
         self.heads = {}
 
     def handle(self, event):
-        self.events.append(event)
+        (self.ports if isinstance(event, PortAccepts) else self.events).append(event)
         super().handle(event)
 
     def report(self, event):

@@ -90,6 +90,22 @@ def test_checks_can_be_built_and_judged(key, error):
 
 
 @each_write
+def test_the_objects_of_a_write_can_be_left_out(key):
+    row = WRITES[key]
+    for version in known_versions(key):
+        bodies = decoded_request(key, version), decoded_response(key, version)
+        objects = list(row.objects(*bodies))
+        if list(row.checks(*bodies)) == [None]:
+            continue
+        assert any(each.is_changed and len(each.path) > 1 and hash(each.path) for each in objects)
+        before = repr(bodies)
+        for each in objects:
+            each.leave_out()
+        assert repr(bodies) != before
+        assert not any(each.is_changed for each in row.objects(*bodies))
+
+
+@each_write
 def test_the_row_for_a_write_without_a_read_suits_every_api(key):
     row = WRITES[ApiKey.UNREGISTER_BROKER]
     for version in known_versions(key):

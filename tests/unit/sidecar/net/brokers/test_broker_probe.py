@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import weakref
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 import pytest
 
@@ -520,3 +520,20 @@ async def test_a_task_that_has_ended_is_not_kept(network):
         work = weakref.ref(work)
         await settle()
         assert work() is None
+
+
+@pytest.mark.parametrize(
+    ("address", "reports"),
+    [("refuses", []), ("drops packets", []), ("stays silent", [True]), ("closes", [True, False])],
+)
+@in_simulated_time
+async def test_only_a_silent_port_is_left_as_accepting(network, address, reports):
+    if address == "drops packets":
+        network.faults["127.0.0.1", 9001] = SILENCE
+    elif address == "stays silent":
+        network.listen("127.0.0.1", 9001)
+    elif address == "closes":
+        (await started(network)).handlers[ApiKey.API_VERSIONS] = hang_up
+    with watching() as (_, owner):
+        await wait(25)
+    assert [accepts for accepts, _ in groupby(event.accepts for event in owner.ports)] == reports

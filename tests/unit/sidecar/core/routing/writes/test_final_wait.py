@@ -3,7 +3,7 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
-from tests.unit.sidecar.core.routing.starts import METADATA
+from tests.unit.sidecar.core.routing.starts import CREATE, METADATA
 from tests.unit.sidecar.core.routing.writes.reader import MISSING, Reader, topic
 from tests.unit.sidecar.core.routing.writes.steps import (
     CONFIGS,
@@ -19,7 +19,7 @@ from tests.unit.sidecar.core.routing.writes.steps import (
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.actions import LogMessage
-from tidegate.sidecar.core.cluster.events import LoginRefused, ProbeClosed
+from tidegate.sidecar.core.cluster.events import LoginRefused, PortAccepts, ProbeClosed
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ProgramEnded
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes import unfound_writes
@@ -302,6 +302,55 @@ def test_a_broker_that_was_never_reached_gets_a_warning_and_no_wait():
     assert program.warnings == [ENDING + "broker 2, which this sidecar has never reached"]
 
 
+@pytest.mark.parametrize("is_turned_away", [False, True])
+def test_a_silent_broker_has_been_reached_unless_its_address_turns_the_sidecar_away(is_turned_away):
+    program = Program(brokers=1)
+    program.talk.described(1, 2)
+    program.talk(PortAccepts(2, accepts=True))
+    program.talk.down(2)
+    program.shows(1, 100, 101)
+    assert program.ends(is_strict=True).after(5000)
+    if is_turned_away:
+        program.talk(PortAccepts(2, accepts=False))
+        program.talk.down(2)
+    assert program.is_awaited != is_turned_away
+    assert (program.after(30_000), program.failed_at) == (False, [] if is_turned_away else [2])
+
+
+def sends(talk, client):
+    talk.request(client, CREATE)
+
+
+def test_the_log_head_stands_for_a_write_that_gets_no_response_in_twenty_seconds():
+    program = Program(sends).ends(is_strict=True)
+    program.shows(1, 100, 101)
+    program.shows(2, 100, 101)
+    assert program.after(20_000)
+    program.talk.head(quorum(200))
+    program.talk.head(quorum(200))
+    program.shows(1, 200, 201)
+    assert (program.after(30_000), program.failed_at) == (False, [2])
+
+
+def test_a_write_that_is_still_held_after_thirty_seconds_fails():
+    program = Program(barrier=Barrier.VISIBLE, wait_timeout_ms=60_000).ends(is_strict=True)
+    program.shows(1, 100)
+    assert (program.after(29_999), program.after(30_000), program.failed_at) == (True, False, [2])
+
+
+@pytest.mark.parametrize("write", [writes, sends])
+def test_a_write_after_the_programs_end_is_not_awaited(write):
+    program = late_program()
+    write(program.talk, program.talk.client(1))
+    program.talk.head(quorum(200))
+    program.shows(2, 100, 101)
+    assert (program.is_awaited, program.failed_at) == (False, [])
+
+
+def test_without_a_barrier_a_write_in_flight_is_not_awaited():
+    assert not Program(sends, Barrier.NONE).ends(is_strict=True).is_awaited
+
+
 @pytest.mark.parametrize("has_head", [True, False])
 def test_offsets_that_stand_still_are_no_excuse_unless_a_new_log_head_agrees(has_head):
     program = Program()
@@ -315,6 +364,7 @@ def test_offsets_that_stand_still_are_no_excuse_unless_a_new_log_head_agrees(has
 # A strict wait without the log head, or without offsets
 
 HAS_TOPIC = {"topics": [topic()]}
+HAS_LOG = {"topics": [{"name": "orders", "partitions": [{}]}]}
 LACKS_TOPIC = {"topics": [MISSING]}
 CONFIG = {"resources": [{"resource_type": 2, "resource_name": "orders"}]}
 
@@ -322,10 +372,11 @@ CONFIG = {"resources": [{"resource_type": 2, "resource_name": "orders"}]}
 class Searching(Program):
     """It has created a topic that only the brokers in `having` show. The search for the topic has timed out."""
 
-    def __init__(self, having, *, offset, write=writes):
-        self.talk = patient(Barrier.VISIBLE)
+    def __init__(self, having, *, offset, write=writes, barrier=Barrier.VISIBLE):
+        self.talk = patient(barrier)
         self.answers = {node_id: HAS_TOPIC if node_id in having else LACKS_TOPIC for node_id in (1, 2)}
         self.offsets = dict.fromkeys((1, 2), offset)
+        self.step = 1
         self._messages = recorded(self.talk, LogMessage)
         if offset is None:
             self.shows(1, None)
@@ -342,12 +393,13 @@ class Searching(Program):
             talk.wait(250)
             for node_id in list(talk.probes):
                 if self.offsets[node_id] is not None:
-                    self.offsets[node_id] += 1
+                    self.offsets[node_id] += self.step
                 talk.probed(node_id, self.offsets[node_id])
             while talk.head_probes:
                 talk.refuses_head()
             for question in list(talk.questions):
-                talk.answers(question.node_id, self.answers[question.node_id])
+                is_for_logs = question.check.api_key == ApiKey.LIST_OFFSETS
+                talk.answers(question.node_id, HAS_LOG if is_for_logs else self.answers[question.node_id])
         return self.is_awaited
 
 
@@ -379,7 +431,28 @@ def test_a_topic_that_the_program_has_deleted_again_is_not_awaited():
     body = {"topics": [{"name": "orders"}]}
     program.talk.write(program.talk.client(1), ApiKey.DELETE_TOPICS, body, {"responses": [{"name": "orders"}]})
     program.runs(500)
-    assert (program.ends(is_strict=True).runs(250), program.failed_at) == (False, [])
+    assert (program.ends(is_strict=True).runs(500), program.failed_at) == (False, [])
+
+
+@pytest.mark.parametrize("was_deleted", [False, True])
+def test_checks_do_not_confirm_a_recreated_topic_because_its_old_logs_would_pass(was_deleted):
+    def creates(talk, client):
+        if was_deleted:
+            talk.write(
+                client, ApiKey.DELETE_TOPICS, {"topics": [{"name": "orders"}]}, {"responses": [{"name": "orders"}]}
+            )
+        writes(talk, client)
+
+    program = Searching(set(), offset=10, write=lambda *_: None, barrier=Barrier.EFFECTIVE)
+    program.answers = dict.fromkeys((1, 2), NoAnswer.UNREACHABLE)
+    creates(program.talk, program.talk.client(1))
+    program.runs(3500)
+    # Both brokers publish the image with both writes, and get no further record that would confirm its effect.
+    program.step = 0
+    program.offsets = dict.fromkeys((1, 2), 100)
+    program.answers = dict.fromkeys((1, 2), HAS_TOPIC)
+    program.ends(is_strict=True).runs(30_000)
+    assert program.failed_at == ([1, 2] if was_deleted else [])
 
 
 def test_another_write_that_names_the_topic_does_not_confirm_it():
