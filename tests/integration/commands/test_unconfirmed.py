@@ -22,15 +22,20 @@ pytestmark = pytest.mark.slow
 
 LOGIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "a", "sasl.password": "b"}
 CLIENT = """
-import os, sys
+import os, sys, time
 from confluent_kafka.admin import AdminClient, NewTopic
 admin = AdminClient({{"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], **{login}}})
 admin.list_topics(timeout=60)
 print("connected", flush=True)
 code = int(input())
 if {writes}:
-    admin.create_topics([NewTopic("orders", 1)])["orders"].result()
+    created = admin.create_topics([NewTopic("orders", 1)])["orders"]
+    created.result() if {waits} else time.sleep(1)
 sys.exit(code)
+"""
+TESTS_PORT = """
+import os, socket
+socket.create_connection(os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(":")).close()
 """
 STUCK_MS = 600_000
 SUCCEEDED = "tidegate: the command itself has succeeded, but "
@@ -43,9 +48,9 @@ def cluster():
 
 
 @contextmanager
-def connected(bootstrap, *options, writes=True, login=None):
+def connected(bootstrap, *options, writes=True, waits=True, login=None, before=""):
     """Runs a client that has connected, and waits for `ends`."""
-    client = CLIENT.format(login=login or {}, writes=writes)
+    client = before + CLIENT.format(login=login or {}, writes=writes, waits=waits)
     run = [sys.executable, "-m", "tidegate", "run", "--bootstrap", bootstrap, *options]
     command = [*run, "--", sys.executable, "-c", client]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
@@ -118,8 +123,25 @@ def test_an_advised_command_fails_while_no_broker_has_the_change(cluster, hidden
             assert subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
-def test_it_waits_for_a_command_that_bypasses_the_sidecar(cluster):
-    with connected(cluster.bootstrap, login={"bootstrap.servers": cluster.bootstrap}) as process:
+def test_it_waits_for_a_write_whose_response_the_command_has_not_awaited(cluster):
+    with connected(cluster.bootstrap, waits=False) as process:
+        cluster.lag(10_000, broker=2)
+        code, errors = ends(process)
+    assert (code, has_topic(cluster, 2)) == (0, True), errors
+
+
+def test_it_waits_for_a_broker_that_has_been_silent_since_the_start(cluster):
+    with Gateway({node_id: cluster.nodes[node_id] for node_id in (1, 2)}, strips_state=True) as gateway:
+        gateway.delay(2, STUCK_MS)
+        with connected(gateway.bootstrap.split(",")[0]) as process:
+            cluster.lag(STUCK_MS, broker=2)
+            code, errors = ends(process)
+    assert (code, "not known to be applied on broker 2." in errors) == (4, True), errors
+
+
+@pytest.mark.parametrize("before", ["", TESTS_PORT], ids=["without a connection", "after a test of the port"])
+def test_it_waits_for_a_command_that_bypasses_the_sidecar(cluster, before):
+    with connected(cluster.bootstrap, login={"bootstrap.servers": cluster.bootstrap}, before=before) as process:
         cluster.lag(4000, broker=2)
         code, errors = ends(process)
     assert (code, has_topic(cluster, 2)) == (0, True), errors

@@ -32,6 +32,8 @@ RESPONSE_MS_MAX: Final = 20_000
 """How long a strict wait expects the response to a write. The rest of the wait is left for reaching the log head."""
 OPEN_CHECK_MS: Final = 20
 """The interval at which a strict wait checks whether the writes that were in flight or held have ended."""
+STILL_PROBE_MS: Final = 500
+"""The interval at which the wait probes brokers whose metadata offsets have never moved."""
 WARN_AFTER_MS: Final = 2000
 _ENDING: Final = "ending although the last metadata changes are not known to be applied on"
 
@@ -146,6 +148,9 @@ class FinalWait(DelayedOperation):
         return warnings
 
     def _watch(self, writes: Sequence[Write], node_ids: frozenset[NodeId], retry_ms: float) -> None:
+        for node_id in node_ids if self._cluster.validator.stands_still else ():
+            # No probes are sent for operations while offsets count as missing, but the brokers may have been stuck.
+            self._cluster.position_probes.measure(node_id, STILL_PROBE_MS)
         needs_head = any(write.bound.head_promised for write in writes)
         awaited = Awaited(Probes(needs_head, node_ids), next_head=needs_head, next_probe=node_ids)
         self._purgatory.watch(self, awaited, retry_ms)

@@ -1,8 +1,11 @@
 """Patches that break a rule of the exit code. Each comes with the oracle that has to notice it, and with a plan."""
 
+from dataclasses import replace
+
 from tests.simulation.whole.commands.plans import Plan
 from tidegate.sidecar.core.cluster.obstacles import Obstacles
 from tidegate.sidecar.core.routing.writes.doubts import Doubt
+from tidegate.sidecar.core.routing.writes.final_checks import LatestWrites
 from tidegate.sidecar.core.routing.writes.unfound_writes import UnfoundWrite
 from tidegate.sidecar.core.routing.writes.verdict import Verdict
 
@@ -40,7 +43,33 @@ def confirmed_brokers_are_awaited(monkeypatch):
     _judge(monkeypatch, Doubt.LATE, lambda *_: True)
 
 
+def open_writes_are_ignored(monkeypatch):
+    monkeypatch.setattr(Verdict, "_counts", lambda *_: False)
+
+
+def silence_is_an_excuse(monkeypatch):
+    monkeypatch.setattr(Obstacles, "record_port", lambda *_, **__: None)
+
+
+def a_later_write_replaces_everything(monkeypatch):
+    monkeypatch.setattr(LatestWrites, "is_replaced", lambda *_: True)
+
+
+def a_deletion_passes_before_the_creation(monkeypatch):
+    monkeypatch.setattr(UnfoundWrite, "follow", lambda *_: None)
+
+
+def a_closing_tunnel_is_awaited(monkeypatch):
+    monkeypatch.setattr(Obstacles, "record_port", lambda obstacles, node_id, **_: obstacles.accepting.add(node_id))
+
+
+_ACLS = Plan(hidden="offsets", job="two ACLs, and one deletion")
 BUGS = (
+    (open_writes_are_ignored, "zero_means_applied", Plan(leaves_after_s=1, fault="one is late")),
+    (silence_is_an_excuse, "zero_means_applied", Plan(fault="one pauses", fault_s=7, is_early=True)),
+    (a_later_write_replaces_everything, "zero_means_applied", replace(_ACLS, fault="one is late")),
+    (a_deletion_passes_before_the_creation, "zero_means_applied", replace(_ACLS, fault="all lag")),
+    (a_closing_tunnel_is_awaited, "healthy_means_zero", Plan(fault="one is never reached", tunnel="closes")),
     (down_counts_as_restarted, "zero_means_applied", Plan(fault="one pauses while it creates logs")),
     (refused_login_counts_as_done, "zero_means_applied", Plan(fault="one refuses the login")),
     (log_counts_as_still_without_a_head, "zero_means_applied", Plan(hidden="head", fault="all create logs")),

@@ -33,6 +33,7 @@ def endings(world):
         Plan(hidden="head", job="many topics", fault="all lag"),
         Plan(hidden="offsets", job="many topics", fault="one is late"),
         Plan(bypasses=True, fault="one is late"),
+        Plan(bypasses=True, fault="all create logs", is_early=True),
         Plan(hidden="head", has_noops=False, fault="one creates logs"),
         Plan(hidden="offsets", job="two topics, and one deletion", fault="one is late"),
     ],
