@@ -266,7 +266,8 @@ async def test_the_timeout_of_probes_knows_how_slow_a_broker_is(network) -> None
         delay(broker, ApiKey.API_VERSIONS, 0.25)
     with patch.object(PositionProbes, "opened", autospec=True, side_effect=PositionProbes.opened) as opened:
         await look(cluster)
-    assert {node_id for (_, node_id, round_trip_ms), _ in opened.call_args_list if round_trip_ms == 250} == {1, 2, 3}
+    # The simulated clock may be a nanosecond off when another timer is due at the same time.
+    assert {node_id for (_, node_id, ms), _ in opened.call_args_list if round(ms, 3) == 250} == {1, 2, 3}
 
 
 @in_simulated_time
