@@ -199,6 +199,13 @@ def test_an_oracle_notices_the_bug(monkeypatch, bug, oracle, plan):
     assert oracle in [name for name, _, _ in CommandWorld(COMMANDS_FROM, plan).run().violations]
 
 
+@pytest.mark.slow
+def test_a_write_that_waits_in_the_socket_behind_a_queued_write_counts():
+    plan = Plan(hidden="quorum", barrier="visible", job="two users, and one deletion", fault="one pauses", fault_s=5)
+    world = CommandWorld(COMMANDS_FROM + 1415, replace(plan, pipelines=True, leaves_after_s=0.5)).run()
+    assert (world.doubt, world.violations) == (None, [])
+
+
 @pytest.mark.parametrize(
     "number", [pytest.param(n, marks=pytest.mark.slow if n < 20 else pytest.mark.nightly) for n in range(100)]
 )

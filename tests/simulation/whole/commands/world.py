@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from unittest.mock import patch
 
 from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS
@@ -10,7 +11,7 @@ from tests.simulation.whole.commands.brokers import CommandCluster
 from tests.simulation.whole.commands.objects import Step
 from tests.simulation.whole.commands.oracles import ORACLES
 from tests.simulation.whole.logins import create_scram_user, keys_without_threads, scram_security
-from tests.simulation.whole.network import LateClock, Network
+from tests.simulation.whole.network import LateClock, Link, Network
 from tests.simulation.whole.run import Run
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import request
@@ -63,7 +64,9 @@ class CommandWorld(Run):
     async def _run(self):
         plan = self.plan
         self.cluster = CommandCluster(self.note, has_noops=plan.has_noops, hidden=plan.hidden)
-        with self.cluster.like_kafka(), keys_without_threads():
+        # Like a kernel, a connection tells how much of its input is unread.
+        unread = patch.object(Link, "get_read_buffer_size", lambda link: sum(map(len, link._unread)), create=True)
+        with self.cluster.like_kafka(), keys_without_threads(), unread:
             async with self.cluster:
                 await self._prepare()
                 await self._run_command()
