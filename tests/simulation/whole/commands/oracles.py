@@ -82,7 +82,8 @@ def healthy_clusters_end_at_once(world):
     is_healthy = plan.fault == "none" and plan.has_noops and not plan.daemon
     # The barrier holds a write for a second if no read can confirm it.
     limit_s = AT_ONCE_S + (plan.leaves_after_s is not None and plan.hidden != "nothing")
-    if (is_healthy or not (world.has_sent_write or plan.bypasses)) and world.waited_s > limit_s:
+    # A fault may also delay the read of a command that pipelines.
+    if (is_healthy or not (world.has_sent_write or plan.bypasses or plan.pipelines)) and world.waited_s > limit_s:
         yield world.story[-1][0], f"the exit took {world.waited_s:.1f} s: {plan}"
 
 
