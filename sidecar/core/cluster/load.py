@@ -9,35 +9,48 @@ from math import inf
 _NEVER_MS = inf
 
 
+class Answers:
+    """The current series of answers that one broker has sent to clients.
+
+    Attributes:
+        first_ms, last_ms: the times of the first and the latest answer.
+        due_ms: if the next answer comes after this time, it begins a new series.
+    """
+
+    __slots__ = ("due_ms", "first_ms", "last_ms")
+
+    def __init__(self) -> None:
+        self.first_ms = self.last_ms = self.due_ms = -inf
+
+    def record(self, now_ms: float) -> None:
+        """Records that the broker has sent data to a client."""
+        if now_ms > self.due_ms:
+            self.first_ms = now_ms
+        self.last_ms = now_ms
+        self.due_ms = _NEVER_MS
+
+    def expect(self, due_ms: float) -> None:
+        """Ends the series, unless the broker answers a client by the time ``due_ms``."""
+        self.due_ms = min(self.due_ms, due_ms)
+
+    def duration_ms(self, now_ms: float) -> float:
+        """Returns how long the series has lasted, or 0 if it has ended."""
+        return 0.0 if now_ms > self.due_ms else self.last_ms - self.first_ms
+
+
 class Load:
-    """The requests that this sidecar has in flight to one broker, and the times of the broker's answers to clients.
+    """The number of requests that this sidecar has in flight to one broker.
 
     Attributes:
         in_flight: all requests. This number is only reported, because a Fetch that waits for records does not keep a
             broker busy.
         reads: the gated reads, such as Metadata. Routing compares brokers by this number.
-        first_answer_ms, last_answer_ms: when the broker's current series of answers began, and its latest answer.
-        answer_due_ms: if the next answer comes after this time, it begins a new series.
+        answers: the broker's entry in `Cluster.answers`.
     """
 
-    __slots__ = ("answer_due_ms", "first_answer_ms", "in_flight", "last_answer_ms", "reads")
+    __slots__ = ("answers", "in_flight", "reads")
 
-    def __init__(self) -> None:
+    def __init__(self, answers: Answers | None = None) -> None:
         self.in_flight = 0
         self.reads = 0
-        self.first_answer_ms = self.last_answer_ms = self.answer_due_ms = -inf
-
-    def answered(self, now_ms: float) -> None:
-        """Records that the broker has sent data to a client."""
-        if now_ms > self.answer_due_ms:
-            self.first_answer_ms = now_ms
-        self.last_answer_ms = now_ms
-        self.answer_due_ms = _NEVER_MS
-
-    def expect_answer(self, due_ms: float) -> None:
-        """Ends the series of answers, unless the broker answers a client by the time ``due_ms``."""
-        self.answer_due_ms = min(self.answer_due_ms, due_ms)
-
-    def answering_ms(self, now_ms: float) -> float:
-        """Returns how long the current series of answers has lasted, or 0 if the series has ended."""
-        return 0.0 if now_ms > self.answer_due_ms else self.last_answer_ms - self.first_answer_ms
+        self.answers = answers or Answers()

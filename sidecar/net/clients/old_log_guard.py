@@ -167,10 +167,10 @@ class OldLogGuard:
 
     def _reason_to_forward(self, deleted: set[TopicKey], keys: set[TopicKey], now_ms: float) -> str | None:
         """Returns why a request with the topics ``keys`` is forwarded in spite of its ``deleted`` topics, or None."""
-        connection, old_logs = self._client.connection, self._driver.core.gate.old_logs
-        if old_logs.gives_up(connection, now_ms):
+        node_id, old_logs = self._client.connection.node_id, self._driver.core.gate.old_logs
+        if old_logs.gives_up(node_id, now_ms):
             return "the broker answers clients, but the sidecar cannot probe it"
-        if self._widened(deleted, keys) != deleted and old_logs.seems_healthy(connection.node_id, now_ms):
+        if self._widened(deleted, keys) != deleted and old_logs.seems_healthy(node_id, now_ms):
             return "the broker does not seem to be late, and a refusal would also fail the records of other topics"
         return None
 

@@ -40,8 +40,10 @@ from tidegate.sidecar.core.routing.writes.use_table import UseTable
 from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
-ANSWER_MS: Final = 1000
-"""A broker counts as paused if it answers no client for this long after it was sent a Produce request."""
+ANSWER_MS: Final = 1200
+"""A broker may be paused if it answers no client for this long, either after it was sent records for a deleted topic,
+or around the time of a deletion. A producer that is being refused retries at least once a second by default.
+"""
 _CREATED_MAX: Final = 1024
 
 _Key = TypeVar("_Key")
@@ -79,20 +81,19 @@ class OldLogs:
         deleted = self._topics_at(node_id)
         return {key for key in keys if key in deleted.keys or self._names.get(key) in deleted.without_id}
 
-    def gives_up(self, connection: ClientConnection, now_ms: float) -> bool:
+    def gives_up(self, node_id: NodeId, now_ms: float) -> bool:
         """Returns whether records for a `refused` topic are forwarded anyway, because the sidecar would not notice that
-        the client's broker has caught up.
+        this broker has caught up.
 
         That is so if the broker has answered clients for ``wait_timeout_ms`` while it could not be probed, and also
         after the latest deletion. A paused broker does not qualify. When it resumes, it reads the waiting records
         before it applies the deletion.
         """
-        broker = self._cluster.view.brokers.get(connection.node_id)
-        if connection.upstream is None or (broker is not None and broker.up):
+        broker, answers = self._cluster.view.brokers.get(node_id), self._cluster.answers[node_id]
+        if broker is not None and broker.up:
             return False
-        load = connection.upstream.load
-        has_answered_since = load.last_answer_ms > self._topics_at(connection.node_id).answered_ms
-        return has_answered_since and load.answering_ms(now_ms) >= self._purgatory.settings.wait_timeout_ms
+        has_answered_since = answers.last_ms > self._topics_at(node_id).answered_ms
+        return has_answered_since and answers.duration_ms(now_ms) >= self._purgatory.settings.wait_timeout_ms
 
     def seems_healthy(self, node_id: NodeId, now_ms: float) -> bool:
         """Returns whether nothing suggests that a broker is late, although some of its topics are `refused`.
@@ -120,13 +121,10 @@ class OldLogs:
         """Returns the name that a client has seen for this topic id, or None if the sidecar remembers none."""
         return self._names.get(topic_id) or self._cluster.log.topics.name_of(topic_id)
 
-    def records_arrived(self, connection: ClientConnection) -> None:
-        """Handles a Produce request with a `refused` topic. Probes the client's broker, and watches whether the broker
-        is paused.
-        """
-        if connection.upstream is not None:
-            connection.upstream.load.expect_answer(self._purgatory.turn.now_ms + ANSWER_MS)
-        self._probe(connection.node_id)
+    def records_arrived(self, node_id: NodeId) -> None:
+        """Handles a Produce request with a `refused` topic. Probes the broker, and watches whether it is paused."""
+        self._cluster.answers[node_id].expect(self._purgatory.turn.now_ms + ANSWER_MS)
+        self._probe(node_id)
 
     def _probe(self, node_id: NodeId) -> None:
         """Probes a broker for a while, so that the refusal ends soon after the broker has caught up."""
@@ -191,6 +189,9 @@ class OldLogs:
         for node_id in {*cluster.view.brokers, *cluster.members.fenced, *cluster.log.highest_offsets}:
             if not is_bootstrap(node_id):
                 self._unapplied.setdefault(node_id, UnappliedDeletions()).add(deletion)
+                # A paused broker may get no further request, because its producers have reached their in-flight limit.
+                answers = cluster.answers[node_id]
+                answers.expect(answers.last_ms + ANSWER_MS)
         self._acknowledge_with_response(exchange, deletion)
 
     def _acknowledge_with_response(self, exchange: Exchange, deletion: Deletion) -> None:
@@ -251,7 +252,7 @@ class OldLogs:
         """
         if broker.up != before.up:
             # For `gives_up`, only the answers since the probe has failed count.
-            self._cluster.loads[broker.node_id].expect_answer(-inf)
+            self._cluster.answers[broker.node_id].expect(-inf)
         self.review(broker.node_id)
         if broker.visible > before.visible and self.watches(broker.node_id):
             oldest = next(iter(self._unapplied[broker.node_id].deletions))

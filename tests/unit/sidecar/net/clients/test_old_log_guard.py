@@ -514,7 +514,10 @@ async def test_answers_to_any_request_count_while_the_broker_cannot_be_probed(ne
         await scene.break_probe()
         assert await scene.keep_sending("payments", 3.2) == ACCEPTED
         for _ in range(2):
-            await scene.recreate(stuck=False)
+            scene.admin.responses.clear()
+            await scene.admin.send(delete("orders") + create("orders"))
+            while len(scene.admin.responses) < 2:
+                await scene.keep_sending("payments", RETRY_S)
             await wait(RETRY_S)
             await scene.send("payments")
             await scene.retry_until_accepted(within_s=0)
@@ -551,6 +554,26 @@ async def test_a_paused_broker_is_refused_until_it_has_applied_the_deletion(netw
         resumed.set()
         await wait(RETRY_S)
         assert list(map(errors_in, scene.producer.responses)) == 4 * [{"orders": REFUSED}]
+        assert await scene.keep_sending("orders", 2.5) == REFUSED
+        assert (scene.topics.records[scene.old_id], scene.unproven) == ([], 0)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("is_fenced", [False, True])
+@in_simulated_time
+async def test_a_pause_is_noticed_although_the_producer_sends_nothing_during_the_refusal(network, is_fenced):
+    async with running(network) as scene:
+        await scene.break_probe()
+        await scene.keep_sending("payments", 4)
+        resumed = scene.pause()
+        await scene.producer.send(produce("payments"))
+        if is_fenced:
+            scene.sidecar.cluster.listed = {1: scene.sidecar.cluster.addresses()[1]}
+            await wait(45)
+        await scene.recreate()
+        await wait(2)
+        resumed.set()
+        await wait(0.001)
         assert await scene.keep_sending("orders", 2.5) == REFUSED
         assert (scene.topics.records[scene.old_id], scene.unproven) == ([], 0)
 
