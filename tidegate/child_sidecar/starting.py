@@ -203,7 +203,7 @@ def _remedy(app: App, doubt: Doubt) -> str:
     permissions = " and ".join(unfound.denied)
     if cluster.lacks_head or (cluster.head_is_refused and cluster.validator.stands_still):
         cause = no_head(cluster.head_tracker.refusals.values())
-        otherwise = [f"grant {permissions}"] if permissions else []
+        otherwise = [f"grant {permissions}"] if permissions and permissions not in cause else []
         otherwise += ["send fewer changes in one request"] if unfound.has_unreadable else []
         return f"No command can confirm them with this login, because {cause}" + (
             f". Otherwise {' and '.join(otherwise)}" if otherwise else ""

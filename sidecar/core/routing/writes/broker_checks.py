@@ -202,7 +202,7 @@ class BrokerVerifier:
         self.result: CheckResult | None = None
         self.was_late = False
         self.further: FurtherChecks | None = None
-        self.retry_ms = self._since_ms = requests.purgatory.turn.now_ms
+        self.retry_ms = self._since_ms = self._batch_sent_ms = requests.purgatory.turn.now_ms
         self._requests = requests
         self._owner = owner
         self._pending = checks
@@ -249,7 +249,7 @@ class BrokerVerifier:
         Returns `NEVER_MS` if the verifier has finished or is waiting for responses.
         """
         while self.result is None and self.retry_ms <= self._requests.purgatory.turn.now_ms:
-            self.retry_ms = NEVER_MS
+            self.retry_ms, self._batch_sent_ms = NEVER_MS, self._requests.purgatory.turn.now_ms
             batch = self._pending[: self._at_once]
             self._batch = [CheckResult.SHOWN] * len(batch)
             self._unanswered = len(batch)
@@ -314,6 +314,10 @@ class BrokerVerifier:
         if not self._unanswered:
             self._end_batch()
 
+    def _next_batch_size(self, took_ms: float) -> int:
+        """Returns how many checks to send after a batch that has passed within ``took_ms``."""
+        return IN_FLIGHT_MAX
+
     def _end_batch(self) -> None:
         now_ms = self._requests.purgatory.turn.now_ms
         passed = list(takewhile(lambda each: each <= CheckResult.UNKNOWN, self._batch))
@@ -325,7 +329,7 @@ class BrokerVerifier:
             self._on_result(self)
         elif len(passed) == len(self._batch):
             self.retry_ms = now_ms
-            self._at_once = IN_FLIGHT_MAX
+            self._at_once = self._next_batch_size(now_ms - self._batch_sent_ms)
         else:
             # A broker gets all objects of a write together, so retry only the first failed check until it passes.
             pause_ms = min(max(PAUSE_MS_MIN, (now_ms - self._since_ms) / 3), PAUSE_MS_MAX)

@@ -36,7 +36,7 @@ class Doubt(IntEnum):
 EXCUSES: Final = {
     Doubt.STILL_LOG: "because the metadata log stands still, and only a later record would confirm them",
     Doubt.UNPROVABLE: "because no login can confirm them on this cluster; all that can be read back is visible there",
-    Doubt.UNANSWERED: "because a request got no response, and the sidecar cannot read the head of the metadata log",
+    Doubt.UNANSWERED: "because a request got no response, and the cluster hides the log head or the brokers' offsets",
     Doubt.NEVER_REACHED: "which this sidecar has never reached",
     Doubt.STOPPED: "because every broker refuses connections, as if the cluster had been stopped",
 }

@@ -21,10 +21,15 @@ from tidegate.sidecar.core.cluster.ids import NEVER, Seq
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.events import NoAnswer
 from tidegate.sidecar.core.exchanges.exchange import Request
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier
+from tidegate.sidecar.core.routing.writes.broker_checks import IN_FLIGHT_MAX, BrokerVerifier
 
 PART_ITEMS: Final = 200
 """The largest number of topics that one check asks for. So many objects are handled in one step."""
+BATCH_MAX: Final = 640
+QUICK_BATCH_MS: Final = 400
+"""A write can have thousands of checks, which would take too many round trips. So a batch that a broker passes within
+this time is followed by a batch of twice its size, up to `BATCH_MAX`. The probes wait behind each batch.
+"""
 _PERMISSIONS: Final[Mapping[int, str]] = {
     ApiKey.METADATA: "Describe on the changed topics",
     ApiKey.DESCRIBE_CONFIGS: "DescribeConfigs on the changed resources",
@@ -219,3 +224,7 @@ class FinalVerifier(BrokerVerifier):
             else:
                 self.denied = _PERMISSIONS.get(check.api_key, "Describe on the cluster")
         super().answered(place, request, answer)
+
+    def _next_batch_size(self, took_ms: float) -> int:
+        size = 2 * self._at_once if took_ms < QUICK_BATCH_MS else self._at_once // 2
+        return min(max(size, IN_FLIGHT_MAX), BATCH_MAX)

@@ -20,6 +20,7 @@ from tidegate.sidecar.core.routing.writes.broker_checks import (
     BrokerVerifier,
     CheckReader,
 )
+from tidegate.sidecar.core.routing.writes.final_checks import FinalVerifier
 
 SHOWN, UNKNOWN, NOT_YET, REFUSED = CheckResult
 ALICE = 7
@@ -46,12 +47,12 @@ def further(*checks):
 class Asker(DelayedOperation):
     """Takes broker 1 through these checks, for a client with this identity."""
 
-    def __init__(self, *checks, identity=OWN, has_client=True, **options):
+    def __init__(self, *checks, identity=OWN, has_client=True, kind=BrokerVerifier, **options):
         super().__init__(0, NEVER_MS)
         talk = self.talk = patient()
         gate, broker = talk.core.gate, talk.core.cluster.view.brokers[1]
         self.client, self.finished = talk.client(1, identity=identity) if has_client else None, set()
-        self.check = BrokerVerifier(
+        self.check = kind(
             gate.checks, self, broker, checks, self.client, lambda each: self.finished.add(each.node_id), **options
         )
         self.result = self.since_ms = None
@@ -98,6 +99,15 @@ def test_nothing_is_asked_where_there_is_no_check_or_no_such_broker(checks, resu
 
 def test_a_check_that_only_one_broker_can_answer_goes_to_that():
     assert asker(describe(node_id=2)).lines == ["ask 2: Metadata"]
+
+
+def test_the_final_checks_come_in_growing_batches_while_the_broker_is_quick():
+    one, sizes = asker(*map(describe, range(4000)), kind=FinalVerifier), []
+    for took_ms in [*8 * [150], 500, 500]:
+        sizes.append(len(one.asked))
+        one.talk.now_ms += took_ms
+        one.gets(*[SHOWN] * sizes[-1])
+    assert sizes == [1, 20, 40, 80, 160, 320, 640, 640, 640, 320]
 
 
 def test_one_check_comes_first_and_the_others_in_batches():
