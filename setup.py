@@ -51,6 +51,9 @@ class Compile(build_ext):
         for extension, (module, binary) in zip(self.extensions, BINARIES.items(), strict=True):
             copy = tree / "tidegate" / source_of(module)
             copy.parent.mkdir(parents=True, exist_ok=True)
+            # Without these files, Cython would prefer the declarations of an installed older version.
+            for package in copy.relative_to(tree).parents[:-1]:
+                (tree / package / "__init__.py").touch()
             for suffix in (".py", ".pxd"):
                 shutil.copy(source_of(module).with_suffix(suffix), copy.parent)
             named = Extension(module, [str(copy)])
