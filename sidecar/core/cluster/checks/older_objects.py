@@ -19,7 +19,6 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from tidegate.codec.acl_names import PATTERN_TYPES
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.checks import topic_checks
@@ -29,6 +28,7 @@ from tidegate.sidecar.core.cluster.checks.write_checks import (
     CheckResult,
     Describe,
     acl_filter,
+    acl_subject,
     was_written,
 )
 from tidegate.sidecar.core.cluster.ids import Offset
@@ -40,8 +40,6 @@ Records = Mapping[Subject, int]
 
 A number may be too low, but never too high.
 """
-
-_LITERAL: Final = PATTERN_TYPES.index("LITERAL")
 
 
 class Rule(NamedTuple):
@@ -160,12 +158,6 @@ def _lacks_topics(request: Body) -> list[Describe]:
 
 
 # ACLs
-
-
-def acl_subject(acl: Body, pattern_field: str) -> Subject:
-    """Returns the identity of an ACL. CreateAcls and DeleteAcls have different names for the ``pattern_field``."""
-    fields = ("resource_type", "resource_name", "principal", "host", "operation", "permission_type")
-    return ("acl", acl.get(pattern_field, _LITERAL), *(acl[name] for name in fields))
 
 
 def _created_acls(request: Body, response: Body) -> Records:

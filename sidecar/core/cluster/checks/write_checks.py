@@ -16,6 +16,7 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from tidegate.codec.acl_names import PATTERN_TYPES
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.checks import topic_checks
@@ -52,6 +53,7 @@ class Describe:
             without an error.
         in_effect: takes a response that passed this check, and returns the follow-up checks, which confirm that a
             broker has applied the write.
+        narrower: returns the checks that replace this check in the final wait, if the response is too long.
     """
 
     api_key: int
@@ -60,6 +62,7 @@ class Describe:
     node_id: NodeId | None = None
     as_writer: bool = False
     in_effect: "_InEffect | None" = None
+    narrower: "Callable[[], Iterable[Describe]] | None" = None
 
 
 class BeginLogin(NamedTuple):
@@ -420,12 +423,19 @@ _ACL_FIELDS: Final = {
 The filters of DeleteAcls have the same field names as DescribeAcls. Version 0 of CreateAcls and DeleteAcls has no
 pattern type. In that case, DescribeAcls uses its default pattern type too.
 """
+_LITERAL: Final = PATTERN_TYPES.index("LITERAL")
 _SCRAM: Final = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
 _LOGINS_MAX: Final = 3
 """The largest number of SCRAM logins that are started to check one write.
 
 Each login needs a new connection to every broker.
 """
+
+
+def acl_subject(acl: Body, pattern_field: str) -> tuple[Any, ...]:
+    """Returns the identity of an ACL. CreateAcls and DeleteAcls have different names for the ``pattern_field``."""
+    fields = ("resource_type", "resource_name", "principal", "host", "operation", "permission_type")
+    return ("acl", acl.get(pattern_field, _LITERAL), *(acl[name] for name in fields))
 
 
 def acl_filter(acl: Body) -> Body:
@@ -447,18 +457,34 @@ def deleted_acls(request: Body, response: Body) -> Checks:
     """Yields the checks of a DeleteAcls request."""
     for acls, result in zip(request["filters"], response["filter_results"], strict=False):
         if was_written(result):
-            yield _lacks_acls({name: acls[name] for name in _ACL_FIELDS if name in acls})
+            yield _lacks_acls(_filter_of_deletion(acls))
 
 
-def each_deleted_acl(request: Body, response: Body) -> Checks:
-    """Yields a check for each ACL that a DeleteAcls request has matched.
+def matched_acls(request: Body, response: Body) -> Checks:
+    """Yields checks that the ACLs which a DeleteAcls request has matched are gone.
 
-    Unlike the request's filters, these checks do not match other ACLs that are created later.
+    Each check lists the ACLs of one filter, because a check for each ACL would take many round trips. Unlike the checks
+    of `deleted_acls`, these checks ignore other ACLs that are created later.
     """
-    for result in response["filter_results"]:
-        for acl in filter(was_written, result["matching_acls"]):
-            pattern = {"pattern_type_filter": acl["pattern_type"]} if "pattern_type" in acl else {}
-            yield _lacks_acls({**acl_filter(acl), **pattern})
+    for acls, result in zip(request["filters"], response["filter_results"], strict=False):
+        if matched := list(filter(was_written, result["matching_acls"])):
+            judge = partial(_lists_none_of, {acl_subject(acl, "pattern_type") for acl in matched})
+            narrower = partial(_lacks_each_acl, matched)
+            yield Describe(ApiKey.DESCRIBE_ACLS, _filter_of_deletion(acls), judge, narrower=narrower)
+
+
+def _filter_of_deletion(acls: Body) -> Body:
+    return {name: acls[name] for name in _ACL_FIELDS if name in acls}
+
+
+def _lists_none_of(gone: set[tuple[Any, ...]], shown: Body) -> CheckResult:
+    listed = (acl_subject(each | acl, "pattern_type") for each in shown["resources"] for acl in each["acls"])
+    return _result_of_error(shown) or _shown_if(gone.isdisjoint(listed))
+
+
+def _lacks_each_acl(matched: list[Body]) -> Iterator[Describe]:
+    for acl in matched:
+        yield _lacks_acls({**acl_filter(acl), "pattern_type_filter": acl.get("pattern_type", _LITERAL)})
 
 
 def _lacks_acls(gone: Body) -> Describe:

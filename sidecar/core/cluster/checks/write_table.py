@@ -84,7 +84,7 @@ WRITES: Final[Mapping[int, Row]] = {
         write_checks.deleted_acls,
         written_objects.deleted_acls,
         older_objects.DELETED_ACLS,
-        final_checks=write_checks.each_deleted_acl,
+        final_checks=write_checks.matched_acls,
     ),
     ApiKey.ALTER_USER_SCRAM_CREDENTIALS: Row(
         write_checks.credentials,

@@ -12,8 +12,8 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.cluster.checks.older_objects import Subject, acl_subject
-from tidegate.sidecar.core.cluster.checks.write_checks import Body, quota_entity, was_written
+from tidegate.sidecar.core.cluster.checks.older_objects import Subject
+from tidegate.sidecar.core.cluster.checks.write_checks import Body, acl_subject, quota_entity, was_written
 
 _TOPIC: Final = 2
 """The resource type of a topic in a config request."""

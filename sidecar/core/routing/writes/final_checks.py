@@ -202,7 +202,8 @@ def _parts(response: Body, field: str | None) -> list[Body]:
 
 
 class FinalVerifier(BrokerVerifier):
-    """A `BrokerVerifier` that retries after a refused login, and remembers a missing permission.
+    """A `BrokerVerifier` that retries after a refused login, uses `Describe.narrower`, and remembers a missing
+    permission.
 
     Attributes:
         denied: the permission for which the broker has refused a check; None if it has refused none.
@@ -215,6 +216,11 @@ class FinalVerifier(BrokerVerifier):
         check = request.check
         if answer is NoAnswer.LOGIN_REFUSED:
             # A late broker may not know the sidecar's user yet.
+            answer = NoAnswer.UNREACHABLE
+        if answer is NoAnswer.UNSUPPORTED and isinstance(check, Describe) and check.narrower:
+            at = self._pending.index(check)
+            self._pending = [*self._pending[:at], *check.narrower(), *self._pending[at + 1 :]]
+            # A failed check is retried, so the narrower checks are sent next.
             answer = NoAnswer.UNREACHABLE
         if isinstance(check, Describe) and isinstance(answer, Mapping) and check.judge(answer) is CheckResult.REFUSED:
             if check.api_key == ApiKey.CREATE_TOPICS:

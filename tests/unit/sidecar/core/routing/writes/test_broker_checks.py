@@ -1,6 +1,7 @@
 """What a broker is asked when, as whom, and what its answers prove."""
 
 from dataclasses import replace
+from functools import partial
 from operator import itemgetter
 
 import pytest
@@ -108,6 +109,18 @@ def test_the_final_checks_come_in_growing_batches_while_the_broker_is_quick():
         one.talk.now_ms += took_ms
         one.gets(*[SHOWN] * sizes[-1])
     assert sizes == [1, 20, 40, 80, 160, 320, 640, 640, 640, 320]
+
+
+def test_narrower_checks_replace_a_final_check_whose_response_is_too_long():
+    broad = [describe(number, narrower=partial(map, describe, (number + 1, number + 2))) for number in (10, 20)]
+    one = asker(describe(0), describe(1), *broad, kind=FinalVerifier)
+    one.gets(SHOWN, SHOWN, NoAnswer.UNSUPPORTED, NoAnswer.UNSUPPORTED)
+    one.talk.wait(PAUSE_MS_MAX)
+    assert one.asked == [11]
+    one.gets(SHOWN)
+    assert one.asked == [12, 21, 22]
+    one.gets(SHOWN, SHOWN, SHOWN)
+    assert one.result is SHOWN
 
 
 def test_one_check_comes_first_and_the_others_in_batches():

@@ -52,6 +52,7 @@ def deletes_acls(*names, error_code=0):
 
 
 def acls_in(checks):
+    checks = [each for check in checks for each in (check.narrower() if check.narrower else [check])]
     assert all(check.request["pattern_type_filter"] == 4 for check in checks)
     return [check.request["resource_name_filter"] for check in checks]
 
@@ -59,6 +60,17 @@ def acls_in(checks):
 def test_each_acl_is_checked_against_its_latest_write():
     found = checks_of(creates_acls("a", "b", "c"), deletes_acls("a", "b"), creates_acls("a"))
     assert list(map(acls_in, found)) == [["c"], ["b"], ["a"]]
+
+
+def test_one_check_covers_all_acls_that_a_filter_has_deleted():
+    def lists(*names):
+        return {"resources": [ACL | {"resource_name": name, "pattern_type": 4, "acls": [ACL]} for name in names]}
+
+    (check,), _ = checks_of(deletes_acls(*map(str, range(3000))), creates_acls("7", "new"))
+    assert (check.request["principal_filter"], check.request["resource_name_filter"]) == ("User:ann", None)
+    assert passes(check, lists())
+    assert passes(check, lists("7", "new", "somebody else's"))
+    assert not passes(check, lists("7", "2999"))
 
 
 def test_a_refused_write_replaces_nothing():
