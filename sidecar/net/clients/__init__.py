@@ -17,6 +17,6 @@ The other modules:
 
     ports                   extra_ports, state_file, sockets
     admission               connection_limit
-    deleted topics          old_log_guard
+    deleted topics          old_log_guard, retry_order
     closing all clients     drain (for a shutdown); hand_over, slow_changes and quiet_closer (for an upgrade)
 """

@@ -73,6 +73,11 @@ class Verdict:
         """Whether a write that counts is still held, or is still waiting for its response."""
         return self._is_response_awaited or bool(self._held_writes())
 
+    @property
+    def covers_whole_log(self) -> bool:
+        """Whether the head of the metadata log stands for the writes whose responses the sidecar has not seen."""
+        return self._lifecycle.unfound.whole_log in self._awaited_writes()
+
     def writes(self) -> list[Write]:
         """Returns the writes that may be unconfirmed, except those that are held."""
         return [*self._awaited_writes(), *self._lifecycle.unfound.writes]
