@@ -55,6 +55,7 @@ _FAILED: Final = b"-"
 If the socket closes without one of them, the command could not be started, or the main process was killed.
 """
 _BUT: Final = "the command itself has succeeded, but"
+_NOT_AWAITED: Final = ". If the command has changed metadata directly, the sidecar has not waited for those changes"
 
 Start: TypeAlias = Callable[[], Coroutine[Any, Any, tuple[App, asyncio.Task[None]]]]
 """The function `child_sidecar.starting.start` with all its arguments."""
@@ -207,7 +208,8 @@ async def _serve(start: Start, parent: socket.socket) -> str | None:
         log.warning(
             "no client sent a request to the sidecar, so the command either did not need Kafka or connected directly "
             "to the brokers. A command uses the sidecar through the address in KAFKA_BOOTSTRAP_SERVERS, or through "
-            "{bootstrap} in its arguments"
+            "{bootstrap} in its arguments%s",
+            "" if app.driver.core.gate.final_wait.verdict.covers_whole_log else _NOT_AWAITED,
         )
     return why_unconfirmed(app, no_login) if result == _SUCCEEDED else None
 

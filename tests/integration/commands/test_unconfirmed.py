@@ -146,6 +146,15 @@ def test_it_waits_for_a_command_that_bypasses_the_sidecar(cluster, before):
         code, errors = ends(process)
     assert (code, has_topic(cluster, 2)) == (0, True), errors
     assert "no client sent a request to the sidecar, so the command either did not need Kafka or" in errors
+    assert "has not waited" not in errors
+
+
+def test_it_says_that_it_cannot_wait_for_direct_writes_without_a_log_head(cluster):
+    with Gateway(cluster.nodes, strips_state=True) as gateway:
+        gateway.quorum_fault = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+        with connected(gateway.bootstrap, login={"bootstrap.servers": cluster.bootstrap}) as process:
+            code, errors = ends(process)
+    assert (code, "the sidecar has not waited for those changes" in errors) == (0, True), errors
 
 
 def test_a_command_may_stop_its_cluster():
