@@ -17,7 +17,7 @@ The sidecar never starts or continues a refusal whose end it could not notice, f
 metadata offset. So it also forwards the records while it cannot probe a broker that answers clients (`gives_up`).
 """
 
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from collections.abc import Collection
 from itertools import islice, takewhile
 from math import inf
@@ -59,7 +59,8 @@ class OldLogs:
         self._table = table
         self._held_writes: dict[Exchange, HeldWrite] = purgatory.of_kind(HeldWrite)
         self._unapplied: dict[NodeId, UnappliedDeletions] = {}
-        self._held: dict[ClientConnection, deque[tuple[HeldWrite, Deletion]]] = {}
+        # For each connection, the first held response that will acknowledge each deletion, in the order of responses.
+        self._held: dict[ClientConnection, OrderedDict[Deletion, HeldWrite]] = {}
         self._probing: dict[NodeId, _Probing] = {}
         # When a CreateTopics for each name last arrived or was answered. Any topic may have been created until
         # `_any_created`.
@@ -168,10 +169,18 @@ class OldLogs:
 
     def creation_answered(self, exchange: Exchange) -> None:
         """Records a CreateTopics response. Call this after the `WriteBarrier` has decided whether to hold it."""
-        self._note_created(exchange.request.names)
+        created = exchange.request.names
+        self._note_created(created)
+        names = frozenset(name for _, name in created.exact)
         # Another client's deletion may be held for longer than this response.
-        for deletion in dict.fromkeys(deletion for held in self._held.values() for _, deletion in held):
-            if not deletion.is_acknowledged and self._may_be_recreated(deletion):
+        recreated = [
+            deletion
+            for held in self._held.values()
+            for deletion in held
+            if created.prefixes or not (deletion.topics.is_complete and names.isdisjoint(deletion.topics.names))
+        ]
+        for deletion in recreated:
+            if not deletion.is_acknowledged:
                 self._acknowledge_with_response(exchange, deletion)
 
     def deletion_answered(self, exchange: Exchange, topics: DeletedTopics) -> None:
@@ -198,13 +207,13 @@ class OldLogs:
         if (held := self._held_writes.get(exchange)) is None:
             self._acknowledge(deletion)
         else:
-            self._held.setdefault(exchange.connection, deque()).append((held, deletion))
+            self._held.setdefault(exchange.connection, OrderedDict()).setdefault(deletion, held)
 
     def responses_released(self, connection: ClientConnection) -> None:
         """Starts to refuse records for the deletions of this connection whose responses are no longer held."""
         waiting = self._held.get(connection)
-        while waiting and not waiting[0][0].is_waiting:
-            held, deletion = waiting.popleft()
+        while waiting and not next(iter(waiting.values())).is_waiting:
+            deletion, held = waiting.popitem(last=False)
             if deletion.bound.head_promised and (offset := held.write.bound.offset) is not None:
                 # The cluster refuses DescribeQuorum, and a `WriteSearch` has found the offset.
                 deletion.bound.resolve_by_position(offset)

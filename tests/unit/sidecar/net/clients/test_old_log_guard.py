@@ -274,6 +274,18 @@ async def test_another_client_creates_the_topic_while_the_deletion_is_held(netwo
 
 
 @in_simulated_time
+async def test_the_creation_of_another_topic_does_not_start_the_refusal(network):
+    async with running(network) as scene:
+        scene.topics.stuck.add(LEADER)
+        await scene.admin.send(delete("orders"))
+        await (await scene.sidecar.connect(1)).send(create("orders"))
+        await (await scene.sidecar.connect(1)).ask(create("refunds", timeout_ms=500))
+        assert await scene.send("orders") == {"orders": ACCEPTED}, "no client has a response about this topic"
+        await wait(3)
+        assert await scene.send("orders") == {"orders": REFUSED}
+
+
+@in_simulated_time
 async def test_overlapping_writes_on_a_healthy_cluster_fail_no_record_of_another_topic(network):
     async with running(network) as scene:
         creator = await scene.sidecar.connect(1)
