@@ -30,6 +30,7 @@ _PREFIX_OF_FRAMEWORK: Final = re.compile(
 Kafka client, which configure Spring's serializers.
 """
 _OF_CLIENT: Final = ("bootstrap.servers", "metadata.broker.list", "security.protocol")
+_PREFIXED_CONNECTION: Final = re.compile(r"kafka\.(bootstrap\.servers$|security\.protocol$|ssl\.|sasl\.)")
 _NONE_OF_CLIENT: Final = "it has neither bootstrap.servers nor security.protocol"
 _OWN_FILE: Final = """\
 Give the sidecar a file of its own, such as this client.properties, with --command-config or cluster.command_config:
@@ -106,8 +107,18 @@ def _refuse_application_properties(properties: Mapping[str, Property], path: str
             _refuse(path, f"{_NONE_OF_CLIENT}, and this key begins with `kafka.`", prefixed.line)
         if file.name.startswith("application"):
             _refuse(path, f"{_NONE_OF_CLIENT}, and its name begins with `application`")
+    if ignored := next((each for each in properties.values() if _would_be_ignored(each, properties)), None):
+        _refuse(path, "only a key that begins with `kafka.` has this setting of the connection", ignored.line)
     if other := min(_related_files(file), default=None):
         _refuse(path, f"{printable(other)} lies beside it, and may set other brokers or a login")
+
+
+def _would_be_ignored(setting: Property, properties: Mapping[str, Property]) -> bool:
+    """Return whether a key with the prefix `kafka.` sets brokers, a login or TLS, and no plain key takes its place."""
+    if not _PREFIXED_CONNECTION.match(setting.key):
+        return False
+    plain = properties.get(setting.key.removeprefix("kafka."))
+    return plain is None or (plain.key == "bootstrap.servers" and plain.value != setting.value)
 
 
 def _related_files(file: Path) -> list[str]:

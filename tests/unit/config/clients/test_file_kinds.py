@@ -19,6 +19,14 @@ from tidegate.config.load import from_arguments, load_any, load_sidecar, parse_s
 REFUSAL = "the file looks like an application's configuration"
 BROKERS = "bootstrap.servers=a:1\n"
 SPRING = "server.port=1\nspring.kafka.bootstrap-servers=a:1\nspring.kafka.properties.sasl.jaas.config=hunter2\n"
+PARTLY_PREFIXED = (
+    "security.protocol=SSL\nkafka.ssl.truststore.location=ca.pem\n",
+    "security.protocol=PLAINTEXT\nkafka.bootstrap.servers=prod:1\n",
+    "metadata.broker.list=dev:1\nkafka.bootstrap.servers=prod:1\n",
+    "bootstrap.servers=dev:1\nkafka.bootstrap.servers=prod:1\n",
+    "bootstrap.servers=dev:1\nkafka.security.protocol=SASL_SSL\n",
+    "security.protocol=SSL\nkafka.sasl.password=hunter2\n",
+)
 OF_FRAMEWORKS = ("spring.", "quarkus.", "micronaut.", "mp.", "kafka-streams.")
 
 
@@ -65,6 +73,7 @@ def by_library(file):
         ("f", f"{BROKERS}#---\n  spring.config.activate.on-profile : a\n", 3, "key begins with `spring.`"),
         ("f", "sasl.username=a\r\nsecurity.protocol=SSL\r\nspring.jsonp=1\r\n", 3, "key begins with `spring.`"),
         ("bridge.properties", "http.port=1\nkafka.bootstrap.servers=a:1\n", 2, "key begins with `kafka.`"),
+        *(("f", text, 2, "has this setting of the connection") for text in PARTLY_PREFIXED),
         ("application.properties", "linger.ms=1\n", None, "its name begins with `application`"),
         ("application-prod.properties", "app.brokers=a:1\n", None, "its name begins with `application`"),
     ],
@@ -122,6 +131,7 @@ def test_option_config_does_not_advise_an_option_that_refuses_the_file():
     [
         ("consumer.properties", f"{BROKERS}spring.json.trusted.packages=*\nspring.deserializer.value.delegate.class=a"),
         ("connect.properties", f"{BROKERS}group.id=connect\nkafka.topic=a\nproducer.linger.ms=1\n"),
+        ("copied.properties", f"{BROKERS}kafka.{BROKERS}kafka.security.protocol=SSL\nsecurity.protocol=SSL\n"),
         ("mm2.properties", f"clusters=a, b\nb.bootstrap.servers=b:1\na->b.enabled=true\n{BROKERS}"),
         ("application.properties", f"application.id=streams\n{BROKERS}"),
         ("application.conf", "metadata.broker.list=a:1\n"),
