@@ -25,10 +25,15 @@ kafkajs repeats the whole request, and takes back all its sequence numbers. It w
 the part that the broker has accepted.
 """
 
-OUTLASTS_MISSING_TOPIC: Final = frozenset({Software.JAVA, Software.CONFLUENT_KAFKA, Software.KAFKA_PYTHON})
+OUTLASTS_MISSING_TOPIC: Final = frozenset({Software.JAVA, Software.KAFKA_PYTHON})
 """The libraries whose running producer keeps its records while its topic is missing for some seconds, so that the
 automatic creation of the topic can be delayed.
 
 sarama's producer gives up after 750 ms. kafka-go, which cannot be told from aiokafka, fails its records at once. So
-does librdkafka 2.0, which sends the same name as later versions.
+does librdkafka, unless its producer is younger than 30 s.
+"""
+
+ONLY_CONSUMER_OUTLASTS: Final = frozenset({Software.CONFLUENT_KAFKA})
+"""The libraries for which the automatic creation is delayed only on a connection that has fetched. A client of such a
+library is either a consumer or a producer, and its producer fails the records of a missing topic.
 """

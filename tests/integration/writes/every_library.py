@@ -32,7 +32,7 @@ SOFTWARE = {
 LIBRARIES = tuple(SOFTWARE)
 NEVER_MIX = {"librdkafka", "kcat", "kafka-go"}
 """These libraries send each partition in a Produce request of its own."""
-SURVIVE_DELETION = {"librdkafka", "java", "old-java", "kafka-python", "aiokafka", "kafkajs", "platformatic"}
+SURVIVE_DELETION = {"java", "old-java", "kafka-python", "aiokafka", "kafkajs", "platformatic"}
 """No record of these libraries fails when their topic is deleted and created again automatically."""
 MAY_STOP_AT_DELETION = {"kcat", "franz-go"}
 """These libraries can stop producing to a deleted topic for good, also without a sidecar. kcat often exits, and

@@ -1,5 +1,6 @@
 """A topic is deleted while clients of every library use it, on a cluster that creates missing topics automatically."""
 
+import time
 from collections import Counter
 
 import pytest
@@ -31,15 +32,17 @@ from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import VERSIONS
 from tests.support.matrix import NEWEST
 from tests.support.sidecar import SidecarProcess
-from tidegate.sidecar.core.exchanges.libraries import OUTLASTS_MISSING_TOPIC
+from tidegate.sidecar.core.exchanges.libraries import ONLY_CONSUMER_OUTLASTS, OUTLASTS_MISSING_TOPIC
 
 pytestmark = pytest.mark.kafka
 
 LAG_MS = 700
+AGE_S = 32
+"""A younger producer of librdkafka waits for a missing topic, and an older one fails its records."""
 CREATES = ["creates-topics"]
 RACES = 12
 ATTEMPTS_MAX = 4
-CONSUMERS = [name for name in LIBRARIES if SOFTWARE[name] in OUTLASTS_MISSING_TOPIC]
+CONSUMERS = [name for name in LIBRARIES if SOFTWARE[name] in OUTLASTS_MISSING_TOPIC | ONLY_CONSUMER_OUTLASTS]
 
 
 @pytest.fixture(scope="module", params=[NEWEST, pytest.param(VERSIONS[-1], marks=pytest.mark.nightly)])
@@ -69,13 +72,15 @@ def topics_of(clients, routes=ROUTES):
 
 @pytest.mark.parametrize("leader", [1, 2], ids=["prompt leader", "late leader"])
 def test_a_running_producer_survives_as_it_does_directly(cluster, addresses, topic_name, leader):
-    """sarama and kafka-go report errors for some records on both routes, and then go on."""
+    """librdkafka, sarama and kafka-go report errors for some records on both routes, and then go on."""
     with running(cluster) as open_client:
         clients = open_producers(open_client, addresses, topic_name)
         admins = {route: new_admin(address) for route, address in addresses.items()}
         create(admins[DIRECT], topics_of(clients), leader)
         cluster.wait_caught_up(effective=True)
         produce_until(clients, lambda case: clients[case].waited_s)
+        aged_s = time.monotonic() + AGE_S
+        produce_until(clients, lambda _: time.monotonic() > aged_s)
 
         cluster.lag(LAG_MS)
         deletions = {route: admin.delete_topics(topics_of(clients, [route])) for route, admin in admins.items()}

@@ -12,16 +12,19 @@ stay open longer, because a client may delete a topic and then rely on a produce
 from collections.abc import Iterable
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.ids import NEVER
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Request
-from tidegate.sidecar.core.exchanges.libraries import OUTLASTS_MISSING_TOPIC
+from tidegate.sidecar.core.exchanges.libraries import ONLY_CONSUMER_OUTLASTS, OUTLASTS_MISSING_TOPIC
 from tidegate.sidecar.core.exchanges.names import Name, Resource
+from tidegate.sidecar.core.routing.writes.use_table import UseTable
 
 
 class OpenDeletions:
     """Tracks the topic names of the open deletions."""
 
-    def __init__(self) -> None:
+    def __init__(self, table: UseTable) -> None:
+        self._table = table
         self._topics: dict[Exchange, frozenset[Name]] = {}
 
     def arrived(self, exchange: Exchange) -> None:
@@ -37,10 +40,15 @@ class OpenDeletions:
 
     def forbid_creation(self, connection: ClientConnection, request: Request) -> bool:
         """Returns whether this is a Metadata request that has to be sent with the automatic creation turned off."""
-        if not (self._topics and request.topics_end and connection.software in OUTLASTS_MISSING_TOPIC):
+        if not (self._topics and request.topics_end and self._outlasts_missing_topic(connection)):
             return False
         self._forget_delivered()
         return any(any(request.names.among(topics)) for topics in self._topics.values())
+
+    def _outlasts_missing_topic(self, connection: ClientConnection) -> bool:
+        if connection.software in ONLY_CONSUMER_OUTLASTS:
+            return self._table.first_request(connection, [ApiKey.FETCH]) != NEVER
+        return connection.software in OUTLASTS_MISSING_TOPIC
 
     def client_left(self, connection: ClientConnection) -> None:
         """Ends the deletions of a client that has disconnected, even if their responses are still held."""

@@ -7,7 +7,7 @@ import pytest
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import delay, wait
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.simulated_sidecar import simulated
+from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, FETCH, simulated
 from tests.unit.sidecar.net.topic_logs import LEADER, TopicLogs, api_versions, create, delete
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -39,6 +39,7 @@ async def running(network, software=JAVA, node_id=1):
 @in_simulated_time
 async def test_the_deleting_client_can_create_its_topic_again(network, software, version, by_id):
     async with running(network, software) as (_, topics, admin, consumer):
+        await consumer.ask(FETCH)
         await admin.send(delete(topics.ids["orders"] if by_id else "orders"))
         for _ in range(5):
             sent_s = elapsed_s()
@@ -88,6 +89,17 @@ async def test_the_requests_of_other_libraries_are_not_changed(network, software
     async with running(network, software) as (_, topics, admin, consumer):
         await admin.send(delete("orders"))
         await consumer.ask(metadata("orders"))
+        assert "orders" in topics.ids
+
+
+@pytest.mark.parametrize("has_produced", [False, True])
+@in_simulated_time
+async def test_the_requests_of_what_may_be_a_confluent_kafka_producer_are_not_changed(network, has_produced):
+    async with running(network, "confluent-kafka-python") as (_, topics, admin, producer):
+        if has_produced:
+            await producer.ask(ACKS_ONE)
+        await admin.send(delete("orders"))
+        await producer.ask(metadata("orders"))
         assert "orders" in topics.ids
 
 
