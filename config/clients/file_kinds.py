@@ -114,7 +114,10 @@ def _refuse_application_properties(properties: Mapping[str, Property], path: str
 
 
 def _would_be_ignored(setting: Property, properties: Mapping[str, Property]) -> bool:
-    """Return whether a key with the prefix `kafka.` sets brokers, a login or TLS, and no plain key takes its place."""
+    """Return whether the sidecar would miss brokers, a login or a TLS setting, because the key begins with `kafka.`.
+
+    That is so if the file lacks the same key without the prefix, or names other brokers there.
+    """
     if not _PREFIXED_CONNECTION.match(setting.key):
         return False
     plain = properties.get(setting.key.removeprefix("kafka."))

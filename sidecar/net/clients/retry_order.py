@@ -16,12 +16,12 @@ from tidegate.codec.produce_topics import Batch, TopicKey
 from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Request
 
 IN_TRANSIT_MS: Final = 50
-"""How long after a refusal the requests can still arrive that the producer has sent before it read the refusal.
+"""A request that arrives within this time after a refusal may have been sent before the producer read the refusal.
 
 This is less than the 100 ms for which producers wait before a retry by default.
 """
 RETRY_MS: Final = 3000
-"""How long the guard waits for an idempotent producer to retry a refused batch, before it lets later batches pass."""
+"""The time that an idempotent producer gets to retry a refused batch. Afterwards, its later batches are forwarded."""
 _BATCHES_MAX: Final = 1024
 
 
@@ -34,7 +34,7 @@ class _Refusal:
     answered_ms: float = inf
 
     def is_read(self, now_ms: float) -> bool:
-        """Returns whether the producer had read this refusal when it sent a request that arrives now."""
+        """Returns whether a request that arrives at ``now_ms`` was sent after the producer had read this refusal."""
         is_delivered = self.exchange is not None and self.exchange.state is DELIVERED
         return is_delivered and now_ms >= self.answered_ms + IN_TRANSIT_MS
 
@@ -45,9 +45,9 @@ class RetryOrder:
     __slots__ = ("_unread", "_unretried")
 
     def __init__(self) -> None:
-        # For each topic, the latest refusal that `OldLogs` has demanded, until the producer has read it.
+        # The latest refusal of each topic that `OldLogs` has demanded. An entry stays until the producer has read it.
         self._unread: dict[TopicKey, _Refusal] = {}
-        # The earliest refused sequence number of each `Batch.stream`, and until when the guard waits for its retry.
+        # For each `Batch.stream`: the earliest refused sequence number, and the deadline for that batch's retry.
         self._unretried: dict[Hashable, tuple[int, float]] = {}
 
     @property
@@ -69,7 +69,10 @@ class RetryOrder:
         return batch.stream in self._unretried and batch.sequence > self._unretried[batch.stream][0]
 
     def record_batch(self, batch: Batch | None, now_ms: float, *, is_refused: bool) -> None:
-        """Records a request that overtakes no refused batch. ``batch`` is None unless it is a request's only batch."""
+        """Records whether a Produce request was refused. Do not call this for a batch that `overtakes` a refused batch.
+
+        ``batch`` is None if the request has several partitions, or if the producer is not idempotent.
+        """
         if batch is None:
             # The awaited retries may be among the several partitions of this request.
             self._unretried.clear()
@@ -83,7 +86,7 @@ class RetryOrder:
         self._unread |= dict.fromkeys(keys, _Refusal(request))
 
     def record_response(self, exchange: Exchange, now_ms: float) -> None:
-        """Records that the broker has answered a request from which topics were taken out."""
+        """Records that the broker has answered a Produce request from which the `OldLogGuard` has removed topics."""
         request = exchange.request
         for topic in request.refused:
             if (refusal := self._unread.get(topic.key)) is not None and refusal.request is request:

@@ -461,7 +461,7 @@ def deleted_acls(request: Body, response: Body) -> Checks:
 
 
 def matched_acls(request: Body, response: Body) -> Checks:
-    """Yields checks that the ACLs which a DeleteAcls request has matched are gone.
+    """Yields the final checks of a DeleteAcls request. They pass if a broker lists none of the deleted ACLs.
 
     Each check lists the ACLs of one filter, because a check for each ACL would take many round trips. Unlike the checks
     of `deleted_acls`, these checks ignore other ACLs that are created later.

@@ -202,8 +202,9 @@ def _parts(response: Body, field: str | None) -> list[Body]:
 
 
 class FinalVerifier(BrokerVerifier):
-    """A `BrokerVerifier` that retries after a refused login, uses `Describe.narrower`, and remembers a missing
-    permission.
+    """A `BrokerVerifier` that retries after a refused login, and remembers a missing permission.
+
+    If the response to a check is too long, the verifier sends the smaller checks of `Describe.narrower` instead.
 
     Attributes:
         denied: the permission for which the broker has refused a check; None if it has refused none.
