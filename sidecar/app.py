@@ -24,6 +24,7 @@ from tidegate.sidecar.core_settings import core_of, gate_settings
 from tidegate.sidecar.file_budget import FileBudget
 from tidegate.sidecar.net.admin import reports
 from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
+from tidegate.sidecar.net.admin.summary import summary_row
 from tidegate.sidecar.net.admin.token_page import TokenPage
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.audit.audit_log import AuditLog
@@ -351,13 +352,18 @@ class App:
 
     def _sources(self, documents: Mapping[str, Callable[[], Any]]) -> Sources:
         driver, core = self.driver, self.driver.core
+
+        def brokers() -> list[reports.Row]:
+            return reports.broker_rows(core, self._state.ports, driver.now_ms(), self._health.report())
+
         return Sources(
             metrics=self._metrics,
             readiness=self.readiness,
             documents={
-                "/brokers": lambda: reports.broker_rows(
-                    core, self._state.ports, driver.now_ms(), self._health.report()
+                "/summary": lambda: summary_row(
+                    core.cluster, brokers(), self.readiness(), self.config.consistency, driver.counters, driver.now_ms()
                 ),
+                "/brokers": brokers,
                 "/head": lambda: reports.head_row(core.cluster, driver.now_ms()),
                 "/sessions": lambda: reports.session_rows(core, driver.now_ms()),
                 "/held": lambda: reports.held_rows(core, driver.now_ms()),

@@ -155,21 +155,13 @@ tests:
   - name: TidegateBrokerLate
     interval: 59s
     input_series:
-      # Late for every change, of which there is one in four minutes.
-      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0x3 1x3 2x3 3x3 4x3 5x3 6x3 7x3 8x3 9x3 10x3 11x3 12x1"}
-      - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="3", le="0.1"}', values: "0x49"}
-      # The same with one change in five minutes, which is too few: some ranges have only two.
-      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="6"}', values: "0x4 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4 9x4"}
-      - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="6", le="0.1"}', values: "0x49"}
       # Late for nine minutes, with an estimate that falls below half a second after five.
       - {series: 'tidegate_broker_typical_delay_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="5"}', values: "0.6x4 0.4x3 0x40"}
-      # Healthy: late for one change in ten; paused once, on an idle cluster; without any sample.
-      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "0+10x49"}
-      - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="1", le="0.1"}', values: "0+9x49"}
-      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0x14 50x34"}
-      - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="2", le="0.1"}', values: "0x49"}
-      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="4"}', values: "0x49"}
-      - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="4", le="0.1"}', values: "0x49"}
+      # Late at one measurement, which lasts until the next; and healthy.
+      - {series: 'tidegate_broker_typical_delay_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0x14 2x3 0x30"}
+      - {series: 'tidegate_broker_typical_delay_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "0.01x49"}
+      # Slightly late from the twentieth minute on.
+      - {series: 'tidegate_broker_typical_delay_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0x20 0.2x28"}
     promql_expr_test:
       - eval_time: 6m
         expr: ALERTS{alertstate="firing"}
@@ -177,6 +169,7 @@ tests:
           - labels: 'ALERTS{alertname="TidegateBrokerLate", alertstate="firing", severity="warning", job="kafka-sidecar", node_id="5"}'
             value: 1
       - {eval_time: 9m, expr: 'ALERTS{alertstate="firing"}'}
+      - {eval_time: 18m, expr: 'ALERTS{alertstate="firing"}'}
       - {eval_time: 30m, expr: 'ALERTS{alertstate="firing"}'}
       - eval_time: 36m
         expr: ALERTS{alertstate="firing"}

@@ -51,13 +51,6 @@ groups:
       # know the delay.
       - record: job_node:tidegate_broker_typical_delay:seconds
         expr: quantile by (job, node_id) (0.5, tidegate_broker_typical_delay_seconds)
-      # The share of changes that a broker got more than 100 ms later than the fastest broker, over all sidecars. The
-      # divisor is at least 4, so that the share exceeds 0.7 only after three late changes.
-      - record: job_node:tidegate_broker_late_changes:ratio15m
-        expr: >-
-          (sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m]))
-          - sum by (job, node_id) (increase(tidegate_broker_delay_seconds_bucket{le="0.1"}[15m])))
-          / clamp_min(sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m])), 4)
       # The value of `up` for each target that was a sidecar when it last responded.
       - record: instance:tidegate_up:bool
         expr: >-
@@ -176,24 +169,18 @@ groups:
         # needs four minutes above half a second, or eleven minutes above 100 ms.
         # An idle sidecar's estimate varies, and may fall below half a second again. So an alert that is firing
         # continues while the delay is above 100 ms.
-        # If no sidecar knows the delay, the alert uses the histograms, and needs twenty minutes. That happens if all
-        # sidecars have too few samples. The histograms need three changes in each range of 15 minutes. The samples in a
-        # range span less than 15 minutes, so a change is needed every four minutes, not every five.
         expr: >-
           job_node:tidegate_broker_typical_delay:seconds > 0.5
           or count_over_time((job_node:tidegate_broker_typical_delay:seconds > 0.1)[8m:1m]) > 7
           and job_node:tidegate_broker_typical_delay:seconds > 0.1
           or job_node:tidegate_broker_typical_delay:seconds > 0.1
           and on (job, node_id) ALERTS{alertname="TidegateBrokerLate", alertstate="firing"}
-          or min_over_time(job_node:tidegate_broker_late_changes:ratio15m[16m]) > 0.7
-          and job_node:tidegate_broker_late_changes:ratio15m offset 16m
-          unless last_over_time(job_node:tidegate_broker_typical_delay:seconds[30m])
         for: 4m
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.node_id }} delays metadata writes."
           description: >-
-            This broker gets most metadata changes more than 100 ms later than the fastest broker. Metadata writes
+            This broker gets metadata changes more than 100 ms later than the fastest broker. Metadata writes
             through a sidecar wait for this broker, and clients without a sidecar get stale metadata from it. Check the
             broker's load, its disk and its network to the controllers.
 

@@ -25,6 +25,7 @@ ROUTES = (
     "/livez",
     "/readyz",
     "/metrics",
+    "/summary",
     "/brokers",
     "/head",
     "/sessions",

@@ -28,7 +28,7 @@ from tidegate.sidecar.survey import (
     BrokerPosition,
     ClusterClient,
     ClusterUnreachable,
-    Delays,
+    DelaysMs,
     NoHead,
     Survey,
     delays_and_verdict,
@@ -165,7 +165,7 @@ def _broker(survey: Survey, position: BrokerPosition) -> dict[str, Any]:
     return broker if position.reason is None else {**broker, "reason": position.reason}
 
 
-def _page(survey: Survey, delays: Delays | None = None) -> Group:
+def _page(survey: Survey, delays: DelaysMs | None = None) -> Group:
     match survey.head:
         case NoHead(reason=reason):
             title = f"the latest committed offset of the metadata log is unknown: {reason}"

@@ -8,8 +8,9 @@ from typing import Final
 from tidegate.runtime.printable import one_line
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker, as_reported
-from tidegate.sidecar.core.exchanges.actions import Outcome, Released
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.recent_causes import token_refusal, why_not_elsewhere
+from tidegate.sidecar.core.exchanges.recent_holds import RecentHold
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 from tidegate.sidecar.core.exchanges.recent_writes import NAMED_MAX, RecentWrite
 from tidegate.sidecar.core.sessions.apis import api_name
@@ -67,6 +68,8 @@ def write_sentence(write: RecentWrite) -> str:
     """Returns a sentence that says how long the response to a write waited, for which brokers, and how the wait
     ended.
     """
+    if write.changed_nothing:
+        return f"{_subject(write)} was refused by Kafka or changed nothing, so it needed no wait; answered at once"
     waited = "was not held" if write.outcome is None else f"waited {_ms(write.waited_ms)}"
     if write.offset is not None:
         waited += f" for metadata offset {_number(write.offset)}"
@@ -82,17 +85,14 @@ def write_sentence(write: RecentWrite) -> str:
     return _clauses(f"{_subject(write)} {waited}", positions, outcome)
 
 
-def hold_sentence(hold: Released) -> str:
-    """Returns a sentence that says how long and why a request waited in the sidecar.
-
-    This is for requests that `/recent` does not list. The reason is worded as in `/held`.
+def hold_sentence(hold: RecentHold) -> str:
+    """Returns a sentence that says how long and why a request waited in the sidecar. The reason is worded as in
+    `/held`.
     """
     outcome = _HOLD_OUTCOMES.get(hold.outcome, "the wait ended before the brokers were known to be ready")
     # The sentence has no API version, because a request that waits for a write is held before it is parsed.
-    request = hold.exchange.request
-    client_id = request.client_id or hold.exchange.connection.client_id
-    subject = f"{api_name(request.api_key)}{_of_client(client_id)}"
-    return f"{subject} waited {_ms(hold.held_ms)} (reason: {hold.why}); {outcome}"
+    subject = f"{api_name(hold.api_key)}{_of_client(hold.client_id)}"
+    return f"{subject} waited {_ms(hold.waited_ms)} (reason: {hold.why}); {outcome}"
 
 
 def _reported(request: RecentRead | RecentWrite) -> Mapping[NodeId, Broker]:

@@ -26,6 +26,7 @@ class RecentWrite:
         decided_ms: the time at which the response was released or discarded.
         waited_ms: how long the response was held.
         outcome: how the hold ended, as in `actions.Released`, or None if the response was not held.
+        changed_nothing: Kafka has refused the write, or has only validated it.
         is_client_limit: the hold ended early so that the client's other calls would not fail.
         offset: the metadata offset that the brokers had to reach, or None if it is not known.
         waited_for: the last brokers that the write waited for.
@@ -40,6 +41,7 @@ class RecentWrite:
     decided_ms: float
     waited_ms: float
     outcome: str | None
+    changed_nothing: bool = False
     is_client_limit: bool = False
     offset: Offset | None
     waited_for: tuple[NodeId, ...]
@@ -71,11 +73,12 @@ class RecentWrites:
         *,
         waited_ms: float = 0.0,
         outcome: str | None = None,
+        changed_nothing: bool = False,
         is_client_limit: bool = False,
         offset: Offset | None = None,
         waited_for: tuple[NodeId, ...] = (),
     ) -> None:
-        """Adds the record of a write. Pass the keyword arguments only if the response was held back."""
+        """Adds the record of a write."""
         self.kept.append(
             RecentWrite(
                 api_key=exchange.request.api_key,
@@ -85,6 +88,7 @@ class RecentWrites:
                 decided_ms=now_ms,
                 waited_ms=waited_ms,
                 outcome=outcome,
+                changed_nothing=changed_nothing,
                 is_client_limit=is_client_limit,
                 offset=offset,
                 waited_for=waited_for,

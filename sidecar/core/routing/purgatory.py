@@ -35,6 +35,7 @@ from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.exchanges.actions import Outcome, Released
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.recent_holds import HOLDS_MAX, LISTED_REASONS, RecentHold, recent_hold
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
@@ -235,6 +236,7 @@ class Purgatory:
         bytes: the total size of the operations in ``held``.
         responded: the connections that `Gate` has to resume, usually because they have a response to deliver.
         running: the operations whose methods are executing. After an exception, these are the interrupted operations.
+        recent: the latest finished waits that `/recent` has no other record of, the oldest first.
     """
 
     def __init__(self, settings: GateSettings, cluster: Cluster, turn: Turn) -> None:
@@ -245,6 +247,7 @@ class Purgatory:
         self.bytes = 0
         self.responded: dict[ClientConnection, None] = {}
         self.running: list[DelayedOperation] = []
+        self.recent: deque[RecentHold] = deque(maxlen=HOLDS_MAX)
         self._by_kind: defaultdict[type, dict[Any, Any]] = defaultdict(dict)
         self._by_connection: dict[ClientConnection, dict[Exchange, DelayedOperation]] = {}
         self._waiting: dict[Awaited, _Group] = {}
@@ -314,7 +317,10 @@ class Purgatory:
             self.remove(operation)
         if operation.exchange is not None and operation.why is not None:
             held_ms = self.turn.now_ms - operation.since_ms
-            self.turn.add(Released(operation.exchange, operation.why.value, outcome, held_ms, operation.lateness_ms()))
+            released = Released(operation.exchange, operation.why.value, outcome, held_ms, operation.lateness_ms())
+            self.turn.add(released)
+            if operation.why in LISTED_REASONS:
+                self.recent.append(recent_hold(released, self.turn.now_ms))
         self.call(operation, operation.on_complete, outcome)
 
     def call(self, operation: DelayedOperation, method: Callable[[*Arguments], None], *arguments: *Arguments) -> None:

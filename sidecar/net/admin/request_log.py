@@ -11,6 +11,7 @@ from typing import Final
 
 from tidegate.sidecar.core.exchanges.actions import Action, CloseClient, Decided, Refuse, Released
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.recent_holds import recent_hold
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead, recent_read
 from tidegate.sidecar.core.exchanges.recent_words import hold_sentence, sentence, write_sentence
 from tidegate.sidecar.core.sidecar import Sidecar
@@ -57,7 +58,7 @@ def _sentences(core: Sidecar, actions: Sequence[Action]) -> Iterator[str]:
                 yield sentence(read)
         elif isinstance(action, Released) and id(action.exchange.recent) not in explained:
             write = core.gate.barrier.recent.find(action.exchange)
-            yield hold_sentence(action) if write is None else write_sentence(write)
+            yield hold_sentence(recent_hold(action, core.turn.now_ms)) if write is None else write_sentence(write)
 
 
 def _decided_read(action: Action) -> RecentRead | None:

@@ -34,7 +34,7 @@ from tidegate.sidecar_admin import REMOTE_REFUSAL
 
 _PATHS_WITHOUT_TOKEN: Final = frozenset({"/", "/livez", "/readyz"})
 _REMOTE_PATHS: Final = frozenset({"/livez", "/metrics", "/readyz"})
-_CLUSTER_REPORTS: Final = frozenset({"/brokers", "/head"})
+_CLUSTER_REPORTS: Final = frozenset({"/brokers", "/head", "/summary"})
 _METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _HTML_TYPE: Final = "text/html; charset=utf-8"
 _JSON_TYPE: Final = "application/json; charset=utf-8"
@@ -48,8 +48,8 @@ class Sources:
         documents: for each path, a function that returns a JSON value.
         token: handles `/token`. It takes a session's name and the posted consistency token, if any. It returns the HTTP
             status and the JSON object.
-        refresh_cluster_state: updates what the sidecar knows of the cluster. It is awaited before `/brokers` or `/head`
-            is built, and before `/readyz` checks a required guarantee while `Readiness.doubt` is set.
+        refresh_cluster_state: updates what the sidecar knows of the cluster. It is awaited before `/brokers`, `/head`
+            or `/summary` is built, and before `/readyz` checks a required guarantee while `Readiness.doubt` is set.
     """
 
     metrics: Callable[[], bytes]

@@ -36,7 +36,8 @@ async def status_after_silence(node_ids, api_keys):
 @pytest.mark.ci
 async def test_dead_controller():
     shown = await status_after_silence((1, 2), [ApiKey.DESCRIBE_QUORUM])
-    assert shown.startswith("ready, guarantee degraded: the head of the metadata log is not confirmed")
+    assert shown.startswith("The sidecar protects its clients only in part")
+    assert "ready, guarantee degraded: the head of the metadata log is not confirmed" in shown
 
 
 @pytest.mark.slow

@@ -31,6 +31,7 @@ TEXT = "document.getElementById('main').innerText"
 TONE = "document.getElementById('state').dataset.tone"
 ROWS = "[...document.querySelectorAll('#brokers em')].map((cell) => cell.textContent)"
 NOTICE = "document.getElementById('notice').innerText"
+ANSWERS = "document.getElementById('answers').innerText"
 SUMMARY = "document.getElementById('summary').innerText"
 AWAY = "net::ERR_"
 """The browser itself reports each request that nobody answers."""
@@ -59,8 +60,6 @@ READING_ORDER = r"""((id, ...words) => {
   return lefts.sort(([one], [other]) => one - other).map(([, word]) => word);
 })"""
 """Takes an element's id and some patterns, and returns the matches in that element from left to right."""
-WRITES_MAX = 60
-"""Three writes are enough to measure a delay, unless the machine pauses."""
 HEBREW = "\u05e9\u05dc\u05d5\u05dd"
 
 
@@ -121,10 +120,11 @@ async def test_the_page_asks_for_the_token(tmp_path: Path, right) -> None:
             assert all(re.search("status of (400|401|431)", error) for error in browser.errors), browser.errors
 
 
-async def lower_bounds_ms(browser):
-    """Waits for the late broker's banner and row, and returns the two times that they state."""
-    await browser.until(rf"/at least [\d.]+\sm?s behind/.test({NOTICE}) && /at least [\d.]+\sm?s later/.test({TEXT})")
-    found = re.findall(r"at least (?:(\d\.\d)\ss|(\d{3})\sms) ", await browser.evaluate("document.body.innerText"))
+async def stated_delays_ms(browser):
+    """Waits until broker 3 is late, and returns its delay in the first lines and in the table."""
+    await browser.until(f"{ANSWERS}.includes('Broker 3 gets') && {ROWS}[2] === 'late'")
+    shown = await browser.evaluate(f"{ANSWERS} + document.querySelectorAll('.delay')[2].innerText")
+    found = re.findall(r"(\d\.\d)\ss\b|(\d{3})\sms", shown)
     return [1000 * float(seconds) if seconds else int(ms) for seconds, ms in found]
 
 
@@ -135,9 +135,9 @@ async def test_the_stated_delay_is_not_above_the_true_delay():
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            assert [500 <= ms <= 1500 for ms in await lower_bounds_ms(browser)] == [True, True]
-            shown = await browser.evaluate("[1599, 9999, 10999].flatMap((ms) => [age(ms), atLeast(ms)]).join()")
-            assert shown.replace("\xa0", " ") == "1.6 s,at least 1.5 s,10 s,at least 9.9 s,11 s,at least 10 s"
+            assert [1050 <= ms <= 1500 for ms in await stated_delays_ms(browser)] == [True, True]
+            shown = await browser.evaluate("[1599, 9999, 10999].flatMap((ms) => [age(ms), age(ms, Math.floor)]).join()")
+            assert shown.replace("\xa0", " ") == "1.6 s,1.5 s,10 s,9.9 s,11 s,10 s"
             assert browser.errors == []
 
 
@@ -150,53 +150,42 @@ async def test_late_and_dead_broker_of_real_kafka(kafka):
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(f"{STATE} === 'Broker {late} behind'")
+            await browser.until(f"{STATE} === 'Broker {late} late'")
             # A record that just misses a delayed Fetch response has to wait for the next one.
-            assert [500 <= ms <= 2 * 1500 for ms in await lower_bounds_ms(browser)] == [True, True]
-            assert (await browser.evaluate(TEXT)).count("later than the fastest broker\n") == 1
+            assert [1050 <= ms <= 2 * 1500 for ms in await stated_delays_ms(browser)] == [True, True]
+            assert (await browser.evaluate(ROWS)).count("late") == 1
             await asyncio.to_thread(kafka.kill, late)
             await browser.until(f"{NOTICE}.includes('Broker {late} is fenced by the controllers, and not responding')")
             assert await browser.evaluate(TONE) == "warn"
             assert browser.errors == []
 
 
-async def check_that_the_late_broker_is_never_up_to_date(bootstrap, create):
-    """The last of three brokers is 300 ms late. The cluster is quiet at first, and `create` then creates topics."""
+async def check_that_the_late_broker_is_never_on_time(bootstrap):
+    """The last of three brokers is 300 ms late, and the cluster is quiet."""
     async with Browser.start() as browser:
         config = settings(cluster={"bootstrap_servers": bootstrap.split(",")})
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
             await browser.evaluate(f"""window.shown = [];
-              new MutationObserver(() => shown.push({ROWS})).observe(at("brokers"), {{ childList: true }})""")
-            await browser.until("shown.length >= 10")
-            # The late broker may lack a record whenever the page asks, and then only the other rows say this.
-            assert "delay not measured yet" in await browser.evaluate("shown.flat()")
-            for number in range(WRITES_MAX):
-                await asyncio.to_thread(create, Address(sidecar.bootstrap.host, sidecar.first_port), number)
-                first, _, late = await browser.evaluate(ROWS)
-                if first == "up to date" and late.endswith("later than the fastest broker"):
-                    break
-            else:
-                pytest.fail(f"the delays were not measured: {first}, {late}")
-            assert "up to date" not in await browser.evaluate("shown.map((rows) => rows[2])")
+              new MutationObserver(() => shown.push([{TONE}, ...{ROWS}]))
+                .observe(at("brokers"), {{ childList: true }})""")
+            await browser.until(f"shown.length >= 10 && {STATE} === 'Broker 3 late'")
+            shown = await browser.evaluate("shown")
+            assert [(tone, late) for tone, _, _, late in shown if tone == "good" or late.startswith("not late")] == []
             assert browser.errors == []
 
 
 async def test_a_slightly_late_broker_of_a_quiet_cluster():
     async with Backend(embedded()) as backend:
         backend.broker(3).replay_delay_ms = 300
-        await check_that_the_late_broker_is_never_up_to_date(
-            backend.bootstrap_servers, lambda address, number: raw_topics.create(address, f"topic-{number}", [1])
-        )
+        await check_that_the_late_broker_is_never_on_time(backend.bootstrap_servers)
 
 
 @pytest.mark.kafka
-async def test_a_slightly_late_broker_of_quiet_real_kafka(kafka, topic_name):
+async def test_a_slightly_late_broker_of_quiet_real_kafka(kafka):
     kafka.lag(300)
-    await check_that_the_late_broker_is_never_up_to_date(
-        kafka.bootstrap, lambda address, number: raw_topics.create(address, f"{topic_name}-{number}", [1])
-    )
+    await check_that_the_late_broker_is_never_on_time(kafka.bootstrap)
 
 
 async def test_the_settings_are_shown_and_eventual_is_not_green():
@@ -209,12 +198,13 @@ async def test_the_settings_are_shown_and_eventual_is_not_green():
             async with running(config) as sidecar:
                 await sidecar.ready()
                 await browser.open(f"http://{config.admin.bind}/")
-                await browser.until(f"{TEXT}.includes('guarantee is full') && {STATE} !== 'Checking'")
+                await browser.until(f"{TEXT}.includes('level is {level}') && {STATE} !== 'Checking'")
                 assert await browser.evaluate(f"[{STATE}, {TONE}]") == state
                 assert f"level is {level}, and the write barrier is {barrier}." in await browser.evaluate(TEXT)
-                assert ("reads are not protected" in await browser.evaluate(NOTICE)) == (level == "eventual")
-                assert ("had to be routed" in await browser.evaluate(SUMMARY)) == (level == "session")
-                await browser.until(f"{ROWS}.join() === 'up to date'")
+                assert ("reads are not protected" in await browser.evaluate(ANSWERS)) == (level == "eventual")
+                assert ("guarantee is full" in await browser.evaluate(TEXT)) == (level == "session")
+                assert ("would have been stale" in await browser.evaluate(SUMMARY)) == (level == "session")
+                await browser.until(f"{ROWS}.join() === 'not late'")
         assert [error for error in browser.errors if AWAY not in error] == []
 
 
@@ -297,7 +287,7 @@ async def test_a_broker_that_is_always_late_is_not_up_to_date() -> None:
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(rf"/(up to date|not measured yet)[^]*at least \d{{3}}\sms late/.test({TEXT})")
+            await browser.until(rf"/^Broker 3 gets metadata changes \d{{3}}\sms late/m.test({ANSWERS})")
             bars = "[...document.querySelectorAll('.history i')].filter((bar) => bar.offsetHeight)"
             assert await browser.evaluate(f"{bars}.map((bar) => bar.dataset.tone).at(-1)") == "warn"
             assert browser.errors == []
@@ -393,7 +383,7 @@ async def test_fenced_broker_and_outage():
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(f"{TEXT}.includes('delay not measured yet')")
+            await browser.until(f"{ANSWERS}.includes('metadata.max.idle.interval.ms')")
             assert f"Tidegate {version('tidegate')}" in await browser.evaluate("document.body.innerText")
             cluster.fenced = {2}
             cluster.commit(seen_by=(1,))
@@ -447,7 +437,7 @@ async def test_routed_read_was_needed():
                 async with await StateClient.open((first.host, port)) as client:
                     await client.ask(ApiKey.METADATA, 12)
             await browser.until(rf"/Reads routed to another broker\s+1\s+of /.test({TEXT})")
-            assert "0 reads had to be routed or delayed" in await browser.evaluate(TEXT)
+            assert "0 reads would have been stale" in await browser.evaluate(TEXT)
             assert "None needed" not in await browser.evaluate(TEXT)
             assert browser.errors == []
 
@@ -469,6 +459,56 @@ async def test_writes_that_were_not_held_are_shown():
             assert re.search(r"CreateTopics v7 .*was not held; .*answered at once; at least 19 similar writes", text)
             assert re.search(r"\s0\s+of 25 metadata writes\..* 25 writes were not held\.", text)
             assert browser.errors == []
+
+
+async def test_the_waits_of_on_use_are_counted_and_listed():
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        cluster = {"bootstrap_servers": backend.bootstrap_servers.split(",")}
+        config = settings(cluster=cluster, consistency={**PATIENT, "write_barrier": "on_use"})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            backend.broker(3).replay_delay_ms = 1500
+            first = Address(sidecar.bootstrap.host, sidecar.first_port)
+            for number in range(3):
+                await asyncio.to_thread(raw_topics.create, first, f"topic-{number}", [3])
+                await asyncio.to_thread(raw_topics.partition, first, f"topic-{number}")
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{SUMMARY}.includes('3 requests waited until a new topic')")
+            text = await browser.evaluate(TEXT)
+            assert re.search(r"Metadata of client .* waited \d\s\d{3}\sms \(reason: (new topic|first use)\)", text)
+            assert int(re.search(r"held (\d+) other requests", text)[1]) >= 3
+            assert "0 reads would" not in text
+            assert browser.errors == []
+
+
+async def test_a_write_that_kafka_has_refused_is_no_gap():
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        config = settings(cluster={"bootstrap_servers": backend.bootstrap_servers.split(",")})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
+                await client.ask(*creation("not a name"))
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{TEXT}.includes('was refused by Kafka')")
+            text = await browser.evaluate(TEXT)
+            assert ("1 write failed or changed nothing" in text, "not held" in text) == (True, False)
+
+
+@pytest.mark.parametrize("selector", ["#answers p", "#brokers span", "#head", "#recent li", "#held-writes-detail"])
+async def test_a_refresh_keeps_the_selection(selector):
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Guarantee full'")
+            selected = await browser.evaluate(f"""{{ const text = document.querySelector({selector!r}).firstChild;
+              getSelection().setBaseAndExtent(text, 1, text, 8) }} String(getSelection())""")
+            await cluster.brokers[2].stop()
+            await browser.until(f"{STATE} === 'Broker 2 down'")
+            assert (len(selected), await browser.evaluate("String(getSelection())")) == (7, selected)
+            await browser.evaluate("getSelection().empty()")
+            await browser.until(f"{ROWS}[1] === 'down' && !document.querySelector('.paused')")
 
 
 def creation(name):
@@ -504,7 +544,9 @@ async def test_the_broker_that_delays_writes_is_named():
             await browser.open(f"http://{config.admin.bind}/")
             async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
                 await client.ask(*creation("orders"))
-            await browser.until(rf"/on average\. Broker 3 is late by at least \d{{3}}\sms/.test({SUMMARY})")
+            await browser.until(
+                rf"/Broker 3 gets metadata changes [^]*has held 1 write that a broker lacked/.test({ANSWERS})"
+            )
             assert browser.errors == []
 
 
@@ -517,7 +559,7 @@ async def test_writes_that_returned_early_for_a_client_blame_no_broker():
             await browser.open(f"http://{config.admin.bind}/")
             await browser.until(f"{STATE} === 'Guarantee full'")
             assert "a client's calls" not in await browser.evaluate(SUMMARY)
-            summary = await browser.evaluate(f"showWaits({counted!r}, []), {SUMMARY}")
+            summary = await browser.evaluate(f"showWaits({counted!r}, {{}}), {SUMMARY}")
             assert "early because a client's calls might otherwise have failed" in summary
             assert not re.search(r"\blate\b", summary)
 
@@ -585,7 +627,7 @@ async def test_the_state_stays_in_view_on_a_phone():
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(f"{TEXT}.includes('delay not measured yet')")
+            await browser.until(f"{TEXT}.includes('delay unknown')")
             await browser.evaluate("at('pause').click()")
             assert await browser.evaluate(is_in_view)
             await browser.evaluate("at('pause').click()")

@@ -22,6 +22,7 @@ BROKER = {
 }
 RESPONSES: dict[str, Any] = {
     "/readyz": {"ready": False, "reasons": ["draining"], "guarantee": "full"},
+    "/summary": {"answers": ["Protected.", "No broker is [red]late.", "Held nothing."], "warnings": ["A warning."]},
     "/brokers": [BROKER],
     "/head": {"offset": 41, "leader_epoch": 3, "age_ms": 120, "source": "describe_quorum"},
     "/sessions": [{"session": "[red]service", "token": "abc", "pending": True, "clients": 3, "last_seen_ms": 12}],

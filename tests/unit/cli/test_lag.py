@@ -17,17 +17,20 @@ from tests.support.waiting import PATIENCE_S, end_at_first_pause
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.core.cluster.probes.record_timer import ONCE
 
 SCRIPT = Path(sys.executable).with_name("tidegate")
 SECRET = "a secret nobody should see"
 
 pytestmark = pytest.mark.usefixtures("patient")
 
+PACE = "tidegate.sidecar.net.brokers.commands.cluster_client.ONCE"
+
 
 @pytest.fixture
 async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeCluster]:
     """The log stands still unless a test moves it, so `lag` does not wait for a record."""
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.commands.record_timer.NEXT_RECORD_S", 0)
+    monkeypatch.setattr(PACE, ONCE._replace(still_ms=0))
     async with FakeCluster(2) as cluster:
         yield cluster
 
@@ -104,7 +107,8 @@ async def test_table(cluster, monkeypatch):
 
 
 async def test_table_has_the_delay_behind_the_fastest_broker(cluster, monkeypatch):
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.commands.record_timer.NEXT_RECORD_S", PATIENCE_S)
+    monkeypatch.setattr(PACE, ONCE._replace(still_ms=1000 * PATIENCE_S))
+    monkeypatch.setattr("tidegate.sidecar.core.cluster.probes.record_timing.DELAY_MS_MAX", 100)
     monkeypatch.setattr("tidegate.cli.lag.DEFAULT_WAIT_MS", 100)
     keep_moving(cluster, seen_by=(1,))
     result = await lag("--bootstrap", bootstrap(cluster))

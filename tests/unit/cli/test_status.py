@@ -32,7 +32,7 @@ def test_json_output(address: str) -> None:
     assert result.stdout.count("\n") == 1
     assert json.loads(result.stdout) == {
         part: RESPONSES[f"/{part}"] for part in ("brokers", "head", "sessions", "held", "recent")
-    }
+    } | {"level": "session", "write_barrier": "auto"}
 
 
 def test_a_server_without_one_of_the_reports_is_refused():
@@ -46,33 +46,46 @@ def test_page_of_a_sidecar() -> None:
         result = run("--admin", admin)
     assert (result.exit_code, result.stderr) == (0, "")
     shown = result.stdout
+    assert shown.startswith("Protected.\nNo broker is [red]late.\nHeld nothing.\nA warning.\n\n")
     assert "not ready, guarantee full: draining" in shown
     assert "Latest committed metadata offset: 41 (leader epoch 3, checked 120 ms ago)\n" in shown
     assert "Sessions (groups of clients that see each other's writes): 1\n" in shown
     (row,) = [line.split() for line in shown.splitlines() if "127.0.0.1:9092" in line]
-    assert row == ["1", "127.0.0.1:9092", "19101", "up", "41", "0", "0", "3"]
+    assert row == ["1", "127.0.0.1:9092", "19101", "up", "41", "0", "0", "-"]
     assert "- Metadata v13 of client [red]app; answered by 2\n" in shown
     assert "Requests waiting in the sidecar: none" in shown
 
 
-def test_the_late_broker_is_named() -> None:
-    brokers = [{**BROKER, "node_id": node_id, "delay_ms": ms} for node_id, ms in ((1, 0), (2, None), (3, 497))]
+def test_the_table_has_the_delays_and_the_verdicts():
+    found = ((1, 0, "on_time"), (2, None, None), (3, 497, "late"), (4, None, "late"), (5, 3, "behind"))
+    brokers = [{**BROKER, "node_id": node_id, "delay_ms": ms, "verdict": verdict} for node_id, ms, verdict in found]
     held = {"client_id": "[red]app", "api": "CreateTopics", "waits_for": 42, "brokers": [2, 3]}
     with http_server({**RESPONSES, "/brokers": brokers, "/held": [held]}) as admin:
         shown = run("--admin", admin).stdout
-    assert "compared with the fastest broker: at least 497 ms at broker 3, at least 0 ms at broker 1\n" in shown
-    assert "The delay of broker 2 is not measured yet." in shown
+    rows = [" ".join(line.split()[3:]) for line in shown.splitlines() if "127.0.0.1:9092" in line]
+    assert rows == ["up 41 0 0 0 ms", "up 41 0 0 -", "late 41 0 0 497 ms", "late 41 0 0 > 3 s", "behind 41 0 0 3 ms"]
     assert "[red]app CreateTopics - 42 2, 3" in " ".join(shown.split())
 
 
-@pytest.mark.parametrize("others", [[], [{"state": "down"}], [{"lag_records": None}], [{"delay_ms": 0}]])
-def test_no_delay_is_missed_where_none_can_be_measured_or_all_are(others):
-    first = {**BROKER, "delay_ms": 0 if others else None}
-    with http_server(
-        {**RESPONSES, "/brokers": [first, *({**BROKER, "node_id": 2, **each} for each in others)]}
-    ) as admin:
-        result = run("--admin", admin)
-    assert (result.exit_code, "not measured" in result.stdout) == (0, False)
+@pytest.mark.parametrize(
+    ("options", "waits"), [((), True), (("--json",), True), (("--require-guarantee=full",), False)]
+)
+def test_waits_for_the_measurement_unless_a_guarantee_is_required(options, waits):
+    pending = [{"pending": True}] * 2
+
+    class Responses(dict):
+        def get(self, path, default=None):
+            return pending.pop() if path == "/summary" and pending else super().get(path, default)
+
+    with http_server(Responses(RESPONSES)) as admin:
+        run("--admin", admin, *options)
+    assert (not pending) == waits
+
+
+def test_the_exit_code_needs_no_summary():
+    reports = {path: body for path, body in RESPONSES.items() if path != "/summary"}
+    with http_server(reports | {"/readyz": {"ready": True, "reasons": [], "guarantee": "full"}}) as admin:
+        assert run("--admin", admin, "--require-guarantee", "full").exit_code == 0
 
 
 @pytest.mark.ci
@@ -86,6 +99,7 @@ async def test_settings_are_shown_and_do_not_change_the_guarantee(level, barrier
     assert result.exit_code == 0
     assert f"The consistency level is {level}, and the write barrier is {barrier}.\n" in result.stdout
     assert result.stdout.startswith("Metadata reads are not protected") == (level == "eventual")
+    assert ("guarantee full" in result.stdout) == (level != "eventual")
 
 
 def test_avoided_brokers_come_first():
@@ -116,17 +130,10 @@ def test_response_times_are_limited():
     assert "2 ms at broker 2 and 2 more" in " ".join(shown.split())
 
 
-def test_warnings_agree_with_the_page():
-    brokers = [
-        {**BROKER, "avoided": True, "response_ms": 2.3, "slow_response_ms": 48.0},
-        {**BROKER, "node_id": 2, "lag_ms": 1640, "lag_at_least_ms": 1390},
-        {**BROKER, "node_id": 3, "state": "fenced", "visible_offset": None},
-    ]
+def test_the_slow_response_of_an_avoided_broker_is_shown():
+    brokers = [{**BROKER, "avoided": True, "response_ms": 2.3, "slow_response_ms": 48.0}]
     with http_server({**RESPONSES, "/brokers": brokers}) as admin:
-        shown = run("--admin", admin).stdout
-    assert "2.3 ms at broker 1 (reads avoid it after 48.0 ms)" in shown
-    assert "broker 2 at least 1.3 s behind" in shown
-    assert "broker 3 fenced by the controllers, and not responding" in shown
+        assert "2.3 ms at broker 1 (reads avoid it after 48.0 ms)" in run("--admin", admin).stdout
 
 
 def test_brokers_fit_into_80_columns(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -137,10 +144,11 @@ def test_brokers_fit_into_80_columns(monkeypatch: pytest.MonkeyPatch) -> None:
         "address": "kafka-1.example:9092",
         "visible_offset": 1_234_567,
         "lag_ms": 12_345,
+        "delay_ms": 11_595,
     }
     with http_server({**RESPONSES, "/brokers": [broker]}) as admin:
         lines = run("--admin", admin).stdout.splitlines()
-    assert "1001  kafka-1.example:9092    19101  up      1234567        0  12345          3" in lines
+    assert "1001  kafka-1.example:9092    19101  up      1234567        0  12345  11595 ms" in lines
 
 
 def test_numbers_stay_whole_in_a_narrow_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -264,8 +272,6 @@ def test_given_up_and_fenced_come_first():
     brokers[29] |= {"state": "fenced", "visible_offset": None, "lag_records": None}
     with http_server({**RESPONSES, "/brokers": brokers}) as admin:
         lines = run("--admin", admin).stdout.splitlines()
-    assert lines[0].startswith("broker 27 given up: ")
-    assert lines[1].startswith("broker 28 fenced ")
     rows = [" ".join(line.split()[3:-1]) for line in lines if "127.0.0.1:9092" in line]
     assert rows[:3] == ["given up 41 0 0", "fenced 41 0 0", "fenced - - -"]
 
@@ -273,16 +279,6 @@ def test_given_up_and_fenced_come_first():
 def test_relative_lag_is_marked():
     with http_server({**RESPONSES, "/brokers": [{**BROKER, "lag_relative": True}]}) as admin:
         assert "relative to the most advanced broker" in run("--admin", admin).stdout
-
-
-def test_late_brokers_come_first():
-    lags = {1: (1, 500), 2: (32, 16_200), 3: (40, 20_000), 4: (40, 20_000)}
-    brokers = [{**BROKER, "node_id": n, "lag_records": records, "lag_ms": ms} for n, (records, ms) in lags.items()]
-    brokers[3]["given_up"] = True
-    with http_server({**RESPONSES, "/brokers": brokers}) as admin:
-        lines = run("--admin", admin).stdout.splitlines()
-    assert lines[0].startswith("broker 4 given up: ")
-    assert lines[1] == "brokers 2, 3 at least 16 s behind: recent metadata changes are missing there"
 
 
 @pytest.mark.slow
@@ -294,4 +290,4 @@ async def test_lag_that_was_just_found_is_named():
         known = sidecar.app.driver.core.cluster
         await until(lambda: known.lag(known.view.brokers[2]).records == 32)
         result = await asyncio.to_thread(run, "--admin", str(sidecar.app.config.admin.bind))
-    assert re.match(r"broker 2 at least [\d.]+ s behind: .*\nready, guarantee full\n", result.stdout)
+    assert re.match(r".*\nBroker 2 is at least [\d.]+ m?s behind the metadata log\.", result.stdout)

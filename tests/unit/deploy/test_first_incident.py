@@ -37,7 +37,7 @@ INCIDENTS = {
     "BrokerFenced": ("tidegate_broker_fenced", ONCE, 6),
     "BrokerBehind": ('tidegate_broker_lag_seconds.node_id="1"', "60x40", 5),
     "AllBrokersBehind": ("tidegate_broker_lag_seconds", "60x40", 5),
-    "BrokerLate": ("tidegate_broker_delay_seconds_count", "10+10x40", 22),
+    "BrokerLate": ("tidegate_broker_typical_delay_seconds", "0.6x40", 5),
     "ReadsTimeOut": ('tidegate_holds_total.*"DescribeAcls".*"error"', ONCE, 1),
     "ReadsMayBeStale": ('tidegate_requests_total.*"unproven"|tidegate_broker_lag_seconds.node_id="1"', "2x40", 1),
     "DataDelayed": ('tidegate_head_of_line_seconds_sum.*"ShareFetch"', "60+60x40", 7),
@@ -71,7 +71,8 @@ def new_sidecar(tmp_path_factory):
         ):
             return await scrape_when_full(sidecar)
 
-    return asyncio.run(first_scrape())
+    # The fake brokers' log stands still, so the sidecar cannot measure a delay.
+    return asyncio.run(first_scrape()) | {'tidegate_broker_typical_delay_seconds{node_id="1"}': "0"}
 
 
 async def scrape_when_full(sidecar):

@@ -294,15 +294,6 @@ def test_a_broker_that_was_long_awaited_is_probed_at_full_pace_again_once_it_mov
     assert script.cluster.position_probes.wakeup_ms() == wakeup_ms
 
 
-def test_a_burst_of_probes_ends_when_all_brokers_have_moved():
-    script = level_with_head(1, 2, idle_interval_ms=10**6, bursts=True)
-    script.shows(1, 10)  # When its last probe was planned, it was the only broker.
-    probes = script.cluster.position_probes
-    answer_due(script, begin_ms := probes.wakeup_ms(), 10)
-    answer_due(script, begin_ms + 50, 11)
-    assert probes.wakeup_ms() > begin_ms + 800
-
-
 @pytest.mark.parametrize(
     ("interval_ms", "ahead", "records"),
     [(None, 1, 5), (1000, 1, 0), (None, 3, 0)],

@@ -12,7 +12,6 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import Probe
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, PositionReceived
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.lateness.delays import Delay
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.bounds import WaitReason
@@ -235,11 +234,11 @@ def test_a_new_sidecar_has_had_no_errors_and_names_its_python():
     assert "python_info{" in text
 
 
-def test_the_delays_of_a_broker_are_in_seconds(monkeypatch):
-    core, delay = known_sidecar(), Delay()
-    delay.add(250, 1000)
-    monkeypatch.setattr(core.cluster.delays, "of", {NODE: delay}.get)
+def test_the_delays_of_a_broker_are_in_seconds():
+    core = known_sidecar()
+    core.cluster.delays.record({NODE: 250}, 1000)
     text = text_of(core, Counters())
+    assert value(text, "broker_typical_delay_seconds", node_id="1") == 0.25
     assert value(text, "broker_delay_seconds_sum", node_id="1") == 0.25
     assert [value(text, "broker_delay_seconds_bucket", node_id="1", le=le) for le in ("0.1", "0.25")] == [0, 1]
 

@@ -20,10 +20,10 @@ def write(cluster, count):
 
 
 def late(late_ms):
-    """Returns a cluster in which writes have revealed the delay of broker 3."""
+    """Returns a cluster that has had some writes, and whose delays have been measured."""
     cluster = LateCluster(write_barrier=Barrier.VISIBLE)
     cluster.late_ms[3] = late_ms
-    cluster.run(10_000)
+    cluster.run(12_000)
     write(cluster, 3)
     return cluster
 
@@ -39,12 +39,12 @@ def test_steady_broker(late_ms, head):
         assert row(cluster, 1)["lag_ms"] < 100
 
 
-@pytest.mark.parametrize("late_ms", [150, 300])
-def test_prompt_write_ends_lag(late_ms):
+@pytest.mark.parametrize("late_ms", [200, 300])
+def test_the_next_measurement_ends_the_lag(late_ms):
     cluster = late(late_ms)
     cluster.late_ms[3] = 0
-    write(cluster, 1)
-    assert row(cluster)["delay_ms"] > 100
+    assert row(cluster)["lag_ms"] > 100
+    cluster.watch(5)
     assert row(cluster)["lag_ms"] == 0
 
 
@@ -54,11 +54,11 @@ def test_old_delay_is_not_reported_as_lag(record_ms, then_ms):
     cluster = LateCluster(record_ms=record_ms)
     cluster.late_ms[3] = 8000
     cluster.run(3 * MINUTE_MS)
+    assert row(cluster)["delay_ms"] > 4000
     cluster.late_ms[3] = then_ms
     for _ in cluster.scrapes(2, every_ms=100):
         if cluster.lag(3).ms < 2000:
             break
-    assert row(cluster)["delay_ms"] > 4000
     assert max(row(cluster)["lag_ms"] for _ in cluster.scrapes(2, every_ms=100)) < 2000
 
 

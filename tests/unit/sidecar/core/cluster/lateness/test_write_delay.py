@@ -31,12 +31,3 @@ def written(*probes, ignored=()):
 def test_the_delay_lasts_until_the_last_broker_shows_the_write_if_one_was_found_without_it(probes, ignored, delay_ms):
     _, delay = written(*probes, ignored=ignored)
     assert delay.ms(1500) == delay_ms
-
-
-def test_a_write_makes_a_short_delay_of_a_broker_measurable():
-    script = level_with_head(1, 2)
-    script.now_ms = 5000
-    WriteDelay(script.cluster, script.turn.seq, 5000).update(11, script.cluster.view, (), 5000)
-    for script.now_ms, node_id, offset in [(5010, 1, 11), (5040, 2, 10), (5050, 2, 11)]:
-        script.shows(node_id, offset)
-    assert script.cluster.delays.of(2).total_ms == 30

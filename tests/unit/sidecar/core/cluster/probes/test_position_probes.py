@@ -109,11 +109,10 @@ def test_the_last_of_many_awaited_brokers_is_probed_at_full_pace_at_once() -> No
     assert probes.due(20, Seq(2)) == [TWO]
 
 
-def answer_due(probes, now_ms, offset=10):
+def answer_due(probes, now_ms):
     """All brokers that are due respond at once. The number of the probe, and so the idle interval, stays the same."""
     for node_id in probes.due(now_ms, Seq(1)):
         probes.answered(node_id, Seq(1), now_ms)
-        probes.found(node_id, offset)
 
 
 def probed_at_0(*node_ids, **settings):
@@ -237,21 +236,3 @@ def test_an_idle_probe_is_brought_forward_by_40_seconds_at_most(now_ms, wakeup_m
     probes = probed_at_0(ONE, idle_interval_ms=50_000)
     probes.advance(ONE, now_ms)
     assert probes.wakeup_ms() == wakeup_ms
-
-
-@pytest.mark.parametrize(("brokers", "has_bursts"), [(1, False), (2, True), (30, True), (31, False)])
-def test_only_two_to_thirty_brokers_get_bursts(brokers, has_bursts):
-    probes = probed_at_0(*range(brokers), idle_interval_ms=10**6, bursts=True)
-    assert (probes.wakeup_ms() < 10**6) is has_bursts
-
-
-def test_a_burst_keeps_the_minimum_interval_and_ends_for_all_brokers_at_once():
-    probes = probed_at_0(ONE, TWO, idle_interval_ms=10**6, bursts=True, min_interval_ms=120)
-    answer_due(probes, begin_ms := probes.wakeup_ms())
-    assert probes.wakeup_ms() == begin_ms + 120
-    answer_due(probes, begin_ms + 120, offset=11)
-    assert probes.due(begin_ms + 800, Seq(2)) == []
-
-
-def test_there_are_no_bursts_unless_they_are_asked_for():
-    assert probed_at_0(ONE, TWO, idle_interval_ms=10**6).wakeup_ms() == 10**6

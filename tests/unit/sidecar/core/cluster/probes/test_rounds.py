@@ -21,7 +21,9 @@ CLUSTERS = {
 }
 KINDS = ["idle", *(pytest.param(kind, marks=pytest.mark.slow) for kind in list(CLUSTERS)[1:])]
 IDLE_PROBES = 3
-"""A minute, to each broker, without rounds and bursts."""
+"""A minute, to each broker, without rounds and measurements of the delay."""
+SCOUT_PROBES = 3 * 6
+"""The probes with which one measurement of the delays waits for a record, on average."""
 
 
 def late(late_ms, *node_ids, **settings):
@@ -39,7 +41,7 @@ def is_right(cluster, node_id):
     true_ms = cluster.late_ms[node_id]
     if records is None or abs(records - true_records) > max(2, true_records / 5):
         return False
-    return true_ms / 2 <= lag_ms <= max(2 * true_ms, 500)
+    return true_ms / 2 <= lag_ms <= max(2 * true_ms, 750 if cluster.trails else 500)
 
 
 def all_are_right(cluster):
@@ -156,7 +158,7 @@ def test_short_delay(late_ms):
     cluster.run(10 * MINUTE_MS)
     assert all(100 < (cluster.delay_ms(3) or 0) <= late_ms for _ in cluster.scrapes(15))
     cluster.late_ms[3] = 0
-    cluster.run(70_000)
+    cluster.run(200_000 if late_ms < 800 else 70_000)
     assert not cluster.delay_ms(3)
 
 
@@ -178,7 +180,7 @@ def test_budget_of_healthy_cluster(brokers, kind):
     cluster.sent.clear()
     sent = cluster.run(15 * MINUTE_MS)
     heads = 15 * 60 / (1 if kind == "linearizable" else 45)
-    assert sent.total() <= 1.1 * (15 * IDLE_PROBES * brokers + heads)
+    assert sent.total() <= 1.1 * (15 * IDLE_PROBES * brokers + heads) + 5 * SCOUT_PROBES
     assert sent[HEAD] <= 1.02 * heads + 5
     for node_id in (1, brokers):
         times_ms = [at_ms for at_ms, target in cluster.sent if target == node_id]
@@ -192,7 +194,7 @@ def test_budget_of_late_brokers():
     cluster.late_ms |= {1: 300, 2: 2000, 3: 8000, 4: 30_000, 31: 120_000}
     cluster.stuck_since_ms[5] = cluster.now_ms
     sent = cluster.run(10 * MINUTE_MS)
-    assert max(sent.values()) <= 5 * 10 * IDLE_PROBES
+    assert max(sent.values()) <= 8 * 10 * IDLE_PROBES
     assert all(is_right(cluster, node_id) for node_id in (2, 3, 4, 30, 31))
 
 
@@ -205,5 +207,5 @@ def test_fleet_stays_spread(kind):
         cluster.run(5000)
         cluster.sent.clear()
         cluster.run(50_000)
-        seconds.update(at_ms // 1000 for at_ms, target in cluster.sent if target == 2)
+        seconds.update({at_ms // 1000 for at_ms, target in cluster.sent if target == 2})
     assert max(seconds.values()) <= 10

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -52,11 +53,16 @@ def test_an_explicit_interval_is_kept_and_lowers_no_guarantee(level):
 
 
 def test_a_look_has_everything_probed_once_a_second_and_no_longer():
-    core, sent = Running(), Counter()
+    core = Running()
+    core.sent.clear()
     for _ in range(100):
         core(StateRequested())
-        sent += core.run(100)
-    assert set(sent.values()) <= {10, 11}
+        core.run(100)
+    for target in (None, 1, 2, 3):
+        times_ms = [at_ms for at_ms, each in core.sent if each == target]
+        assert max(later - earlier for earlier, later in pairwise(times_ms)) <= 1005
+        # Only the brokers get the further probes that measure their delays.
+        assert 10 <= len(times_ms) <= (11 if target is None else 110)
     core.run(3000)
     assert not core.run(5000)
 

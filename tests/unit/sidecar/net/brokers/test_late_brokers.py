@@ -5,11 +5,11 @@ import math
 import pytest
 
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time
+from tests.unit.sidecar.net.brokers.network import delay
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
-from tidegate.sidecar.core.cluster.delays import late_brokers
-from tidegate.sidecar.net.brokers.commands.record_timer import delays_and_verdict
+from tidegate.sidecar.net.brokers.commands.late_brokers import delays_and_verdict
 from tidegate.sidecar.survey import surveying
 
 KAFKA_3_9, KAFKA_4_1 = 17, 18
@@ -40,27 +40,30 @@ async def lag(cluster):
 
 @pytest.mark.parametrize(
     ("fetch_version", "delay_ms", "is_late"),
-    [(KAFKA_4_1, 0, False), (KAFKA_4_1, 400, True), (KAFKA_3_9, 200, False), (KAFKA_3_9, 400, True)],
+    [
+        (KAFKA_4_1, 0, False),
+        (KAFKA_4_1, 80, False),
+        (KAFKA_4_1, 150, True),
+        (KAFKA_4_1, 400, True),
+        (KAFKA_3_9, 400, True),
+    ],
 )
 @in_simulated_time
 async def test_a_broker_is_late_if_a_healthy_broker_would_be_faster(network, fetch_version, delay_ms, is_late):
     delays, reasons = await lag(await cluster_with(network, lambda _: delay_ms / 1000, fetch_version))
-    assert delays == pytest.approx({1: 0, 2: 0, 3: delay_ms}, abs=25)
+    assert (delays[1], delays[2], 0.85 * delay_ms - 25 <= delays[3] <= delay_ms) == (0, 0, True)
     assert [reason.startswith("Late: broker 3 gets metadata changes ") for reason in reasons] == [True] * is_late
 
 
-@pytest.mark.parametrize(
-    ("fetch_version", "delays", "late"),
-    [
-        (KAFKA_3_9, {1: 0, 2: 505, 3: 520}, []),
-        (KAFKA_3_9, {1: 0, 2: 505}, []),
-        (KAFKA_3_9, {1: 0, 2: 505, 3: 900}, [3]),
-        (KAFKA_3_9, {1: 0, 2: 900, 3: 900}, [2, 3]),
-        (KAFKA_4_1, {1: 0, 2: 505, 3: 520}, [2, 3]),
-    ],
-)
-def test_before_kafka_4_1_the_active_controllers_broker_is_half_a_second_ahead(fetch_version, delays, late):
-    assert late_brokers(delays, {node_id: {ApiKey.FETCH: (4, fetch_version)} for node_id in delays}) == late
+@pytest.mark.parametrize("far", [(1, 2, 3), (3,), (1, 2)])
+@pytest.mark.parametrize("delay_ms", [0, 300, 400, 600])
+@in_simulated_time
+async def test_brokers_that_are_100_ms_away(network, delay_ms, far):
+    cluster = await cluster_with(network, lambda _: delay_ms / 1000)
+    for node_id in far:
+        delay(cluster.brokers[node_id], ApiKey.API_VERSIONS, 0.1)
+    _, reasons = await lag(cluster)
+    assert [reason.startswith("Late: broker 3 ") for reason in reasons] == [True] * bool(delay_ms)
 
 
 @in_simulated_time
