@@ -12,19 +12,12 @@ from typing import Final
 from tests.benchmarks import (
     bulk,
     fleet,
-    held_reads,
-    large_read,
     large_responses,
     listings,
-    many_brokers,
     many_readers,
-    new_connections,
     proxy_cost,
     refused_reads,
     restarts,
-    scale,
-    short_connections,
-    slow_broker,
     tls_memory,
     wide,
     write_barrier,
@@ -55,13 +48,6 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
         title="the memory of idle TLS connections",
         run=lambda quick: tls_memory.main(["--connections", "20"] if quick else []),
     ),
-    "held": Benchmark(
-        title="what held reads cost a producer", run=lambda quick: held_reads.main(["--reads", "100"] if quick else [])
-    ),
-    "brokers": Benchmark(
-        title="the sidecar's CPU time with many brokers",
-        run=lambda quick: many_brokers.main(["--seconds", "1", "--writes", "1"] if quick else []),
-    ),
     "large": Benchmark(
         title="the sidecar's memory and CPU time while clients ask for all topics, also of a changing cluster",
         run=lambda quick: [
@@ -69,23 +55,9 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
             listings.main(listings.QUICK if quick else []),
         ],
     ),
-    "connections": Benchmark(
-        title="what new connections cost",
-        run=lambda quick: [
-            each.main(["--connections", "100"] if quick else []) for each in (new_connections, short_connections)
-        ],
-    ),
     "readers": Benchmark(
         title="24 clients that read Metadata, on the backend and on real Kafka if Java is installed",
         run=lambda quick: many_readers.main(["--rounds", "1"] if quick else []),
-    ),
-    "slow": Benchmark(
-        title="reads while one broker responds slowly, on the backend and on real Kafka if Java is installed",
-        run=lambda quick: slow_broker.main(["--reads", "3"] if quick else []),
-    ),
-    "scale": Benchmark(
-        title="a large backend: creating, listing and restarting, beside Kafka if Java is installed",
-        run=lambda quick: scale.main(["--topics", "20"] if quick else []),
     ),
     "wide": Benchmark(
         title="jobs with many topics, on the backend and on real Kafka if Java is installed",
@@ -99,11 +71,6 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "restarts": Benchmark(
         title="how long a restart or an upgrade interrupts clients, on real Kafka",
         run=lambda quick: restarts.main(["--rounds", "1"] if quick else []),
-        needs_kafka=True,
-    ),
-    "large-read": Benchmark(
-        title="a small read beside another client's large read, on real Kafka",
-        run=lambda quick: large_read.main(["--quick"] if quick else []),
         needs_kafka=True,
     ),
     "barrier": Benchmark(

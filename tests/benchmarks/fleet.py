@@ -36,7 +36,6 @@ from unittest.mock import patch
 import uvloop
 from confluent_kafka import Consumer, Producer
 
-from tests.benchmarks.held_reads import ask
 from tests.benchmarks.report import verdict
 from tests.benchmarks.routes import environment_of
 from tests.support.gateway import Gateway
@@ -63,6 +62,11 @@ QUIET_S = 3.0
 """Long enough for an election, so a longer pause changes nothing for the lease check."""
 TOPICS = count()
 STOP = 2**31 - 1
+
+
+def ask(connection, framed):
+    connection.sendall(framed)
+    return connection.recv(int.from_bytes(connection.recv(4, socket.MSG_WAITALL)), socket.MSG_WAITALL)
 
 
 def create_topic(connection):

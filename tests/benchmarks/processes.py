@@ -1,7 +1,6 @@
 """Starts and stops the processes of a benchmark, places them on cores, and reads their CPU time and memory."""
 
 import os
-import resource
 import socket
 import subprocess
 import time
@@ -70,10 +69,3 @@ def resident_mb(pid: int) -> float:
 def peak_mb(pid: int) -> float:
     """Returns the largest resident memory of a process so far, in MB."""
     return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
-
-
-def clients_max() -> int:
-    """Raises the limit of open files; returns how many clients that allows a sidecar, at two sockets each."""
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    return (files_max - 100) // 2

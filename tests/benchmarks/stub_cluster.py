@@ -28,8 +28,7 @@ PARTITIONS_PER_TOPIC = 10
 class Responses:
     """The bodies of the responses, each encoded once."""
 
-    def __init__(self, cluster, partitions, probes):
-        self._probes = probes
+    def __init__(self, cluster, partitions):
         self._cluster = cluster
         self._partitions = partitions
         self._of_api, self._metadata, self._of_request = map(cache, (self._of_api, self._metadata, self._of_request))
@@ -37,8 +36,6 @@ class Responses:
     def to(self, payload):
         """Returns what follows the correlation id in the response to a request."""
         api_key, version, _ = peek_request(payload)
-        if api_key == ApiKey.API_VERSIONS and self._probes is not None and b"tidegate" in payload:
-            self._probes.value += 1
         if api_key == ApiKey.METADATA:
             return self._of_request(payload[:4] + bytes(4) + payload[8:])
         return self._of_api(api_key, version, self._cluster.offset)
@@ -86,10 +83,10 @@ class Connection(asyncio.Protocol):
             self._transport.writelines([(4 + len(rest)).to_bytes(4) + payload[4:8], rest])
 
 
-def _serve(pipe, partitions, probes):
+def _serve(pipe, partitions):
     async def serve():
         cluster = FakeCluster(3)
-        responses = Responses(cluster, partitions, probes)
+        responses = Responses(cluster, partitions)
         for broker in cluster.brokers.values():
             server = await asyncio.get_running_loop().create_server(
                 partial(Connection, responses), HOST, 0, backlog=socket.SOMAXCONN
@@ -106,10 +103,10 @@ def _serve(pipe, partitions, probes):
 
 
 @contextmanager
-def stub_cluster(partitions=0, probes=None):
-    """Runs the brokers during the block; yields the address of one. ``probes``, a shared value, counts the probes."""
+def stub_cluster(partitions):
+    """Runs the brokers during the block; yields the address of one."""
     ours, theirs = multiprocessing.Pipe()
-    serving = multiprocessing.Process(target=_serve, args=(theirs, partitions, probes), daemon=True)
+    serving = multiprocessing.Process(target=_serve, args=(theirs, partitions), daemon=True)
     serving.start()
     try:
         yield ours.recv()

@@ -1,6 +1,6 @@
 """Where reads go while a broker is slow or hangs, and that reads succeed after the cluster has lost its log.
 
-The gateway sees where each read goes, so no test judges a time; tests/benchmarks/slow_broker.py times the same cases.
+The gateway sees where each read goes, so no test judges a time.
 """
 
 import pytest

@@ -1,23 +1,16 @@
 """The benchmarks run: each needs its own machine and minutes, so here only what they have in common."""
 
 import os
-import socket
 from unittest.mock import patch
 
 import pytest
 
-from tests.benchmarks import exchanges, large_responses, listings, many_brokers, peers, scale, wide
-from tests.benchmarks.held_reads import ask
+from tests.benchmarks import exchanges, large_responses, listings, peers, wide
 from tests.benchmarks.routes import environment_of, sidecar
-from tests.benchmarks.topic_cluster import topic_cluster
 from tests.benchmarks.wide_runs import Run
 from tests.support.kafka.ports import free_ports
 from tests.support.programs import program
 from tests.support.sidecar import SidecarError
-from tests.unit.sidecar.net.messages import request
-from tidegate.codec import decode_response
-from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.error_codes import ErrorCode
 
 pytestmark = pytest.mark.slow
 
@@ -46,31 +39,10 @@ def test_baseline_must_be_a_checkout(tmp_path):
         environment_of(tmp_path)
 
 
-def test_scale_restarts_the_backend():
-    assert scale.measure("backend", scale.backend(is_one_process=True), topics=20).elections >= 1
-
-
-def test_stub_topics_have_followers():
-    """Broker 1 leads partition 0, has no replica of partition 1, and follows partition 2."""
-    topics = [{"name": "topic-0", "partitions": [{"partition_index": index} for index in range(4)]}]
-
-    def errors(replica_id):
-        with socket.create_connection(broker) as client:
-            payload = ask(client, request(ApiKey.LIST_OFFSETS, 5, 1, {"replica_id": replica_id, "topics": topics}))
-        (topic,) = decode_response(ApiKey.LIST_OFFSETS, 5, payload, 4)["topics"]
-        return [ErrorCode(partition["error_code"]).name for partition in topic["partitions"]]
-
-    with topic_cluster(3) as broker, many_brokers.start_sidecar(broker, 3) as process:
-        many_brokers.create_topics(process, 1, partitions=3, replicas=2)
-        assert errors(-1) == ["NONE", "NOT_LEADER_OR_FOLLOWER", "NOT_LEADER_OR_FOLLOWER", "UNKNOWN_TOPIC_OR_PARTITION"]
-        assert errors(-2) == ["NONE", "NOT_LEADER_OR_FOLLOWER", "NONE", "UNKNOWN_TOPIC_OR_PARTITION"]
-
-
-def test_large_cluster_cases_run(capsys):
-    many_brokers.main(["--brokers", "3", "--writes", "1", "--seconds", "0.1"])
+def test_large_response_case_runs(capsys):
     large_responses.main(["--cases", "producer", "--partitions", "100", "--listings", "1"])
     first_cells = [line.split("|")[1].strip() for line in capsys.readouterr().out.splitlines() if line]
-    assert first_cells[2::3] == ["3", "3 brokers", "3 brokers", "listing 1"]
+    assert first_cells[2::3] == ["listing 1"]
 
 
 def test_listing_cases_run(capsys):
