@@ -113,7 +113,7 @@ class Followers:
         leader.
 
         The result is ``probe`` itself, an earlier request, or None if the fetches confirm no request. If responses or
-        fetches are always slow, the result is never ``probe`` itself.
+        fetches are always slow, the result is never ``probe`` itself, so a read waits for one more response.
         """
         earlier = {fetch.probe for fetch in self._answered.values() if fetch.probe.sent <= probe.sent}
         for candidate in (probe, *sorted(earlier, reverse=True)):
