@@ -22,6 +22,14 @@ pytestmark = pytest.mark.slow
 
 LAG_MS = 500
 JUNIT = "org.junit.platform:junit-platform-console-standalone:1.14.2"
+SPRING = [
+    *(
+        f"org.springframework:spring-{name}:6.2.11"
+        for name in ("aop", "beans", "context", "core", "expression", "jcl", "test")
+    ),
+    *(f"io.micrometer:micrometer-{name}:1.15.4" for name in ("commons", "observation")),
+]
+"""The libraries with which Spring Boot 3.5 caches a test's context."""
 PYTHON_CONTAINER = """
 import os
 
@@ -66,7 +74,6 @@ package org.testcontainers.kafka;
 public class KafkaContainer {
     public KafkaContainer(String image) {}
     public void start() {}
-    public void stop() {}
     public String getBootstrapServers() { return System.getenv("BROKERS"); }
 }
 """
@@ -76,6 +83,34 @@ import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 import org.junit.jupiter.api.*;
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.test.context.junit.jupiter.SpringJUnitConfig;
+
+@Configuration
+class Shop {
+    @Value("${spring.kafka.bootstrap-servers}") String address;
+}
+
+/** The subclasses share one cached context, which keeps the address that the first of them got. */
+@SpringJUnitConfig(Shop.class)
+abstract class ShopTest extends SpringKafkaTest {
+    static final Set<Shop> SHOPS = new HashSet<>();
+
+    @Test
+    void throughTheSidecar(ApplicationContext context) throws Exception {
+        Shop shop = context.getBean(Shop.class);
+        SHOPS.add(shop);
+        Assertions.assertEquals(1, SHOPS.size());
+        Assertions.assertEquals(bootstrap, shop.address);
+        OrdersTest.createAndDescribe(shop.address, 1);
+    }
+}
+
+class BillsTest extends ShopTest {}
+
+class RefundsTest extends ShopTest {}
 
 class OrdersTest extends KafkaTest {
     static void createAndDescribe(String address, int times) throws Exception {
@@ -100,9 +135,8 @@ class OrdersTest extends KafkaTest {
         Assertions.assertInstanceOf(UnknownTopicOrPartitionException.class, error.getCause());
     }
 
-    /** Exits without the recipe's cleanup, as a JVM that has crashed. */
+    /** Exits at once, as a JVM that has crashed. */
     public static void main(String[] arguments) throws Exception {
-        start();
         createAndDescribe(bootstrap, 1);
         System.out.println(bootstrap);
         Runtime.getRuntime().halt(0);
@@ -136,18 +170,24 @@ def test_python_recipe(tmp_path):
 
 @pytest.mark.kafka
 def test_java_recipe(kafka, tmp_path):
-    (recipe,) = blocks("java", heading="Testcontainers")
-    sources = {"KafkaTest.java": recipe, "OrdersTest.java": JAVA_TESTS, "KafkaContainer.java": JAVA_CONTAINER}
+    recipe, for_spring = blocks("java", heading="Testcontainers")
+    sources = {
+        "KafkaTest.java": recipe,
+        "SpringKafkaTest.java": for_spring,
+        "OrdersTest.java": JAVA_TESTS,
+        "KafkaContainer.java": JAVA_CONTAINER,
+    }
     for name, source in sources.items():
         (tmp_path / name).write_text(source)
     program("mvn", "Maven")
-    class_path = ["-cp", os.pathsep.join([".", f"{exactly([JUNIT])}/*", f"{jars(kafka.version)}/*"])]
+    class_path = ["-cp", os.pathsep.join([".", f"{exactly([JUNIT, *SPRING])}/*", f"{jars(kafka.version)}/*"])]
     run([program("javac", "a JDK"), "-proc:none", "-d", ".", *class_path, *sources], tmp_path, kafka.bootstrap)
     java = ["java", *JVM_FLAGS, *class_path]
     kafka.lag_everywhere(LAG_MS)
 
-    junit = ["org.junit.platform.console.ConsoleLauncher", "execute", "--select-class", "OrdersTest"]
-    assert " 2 tests successful" in run([*java, *junit], tmp_path, kafka.bootstrap)
+    junit = ["org.junit.platform.console.ConsoleLauncher", "execute"]
+    junit += [f"--select-class={name}" for name in ("OrdersTest", "BillsTest", "RefundsTest")]
+    assert " 4 tests successful" in run([*java, *junit], tmp_path, kafka.bootstrap)
 
     host, _, port = run([*java, "OrdersTest"], tmp_path, kafka.bootstrap).split()[-1].rpartition(":")
     with pytest.raises(ConnectionRefusedError):
