@@ -88,6 +88,7 @@ async def test_the_page_follows_the_sidecar_through_a_restart() -> None:
             assert "Metadata v12 of client <b>app; 1</b> " in await browser.evaluate(TEXT)
             assert browser.errors == []
         await browser.until(f"{STATE} === 'No response'")
+        cluster.commit()
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.until(f"{STATE} === 'Guarantee full'")
@@ -160,32 +161,33 @@ async def test_late_and_dead_broker_of_real_kafka(kafka):
             assert browser.errors == []
 
 
-async def check_that_the_late_broker_is_never_on_time(bootstrap):
+async def check_that_the_late_broker_stays_late(bootstrap):
     """The last of three brokers is 300 ms late, and the cluster is quiet."""
     async with Browser.start() as browser:
         config = settings(cluster={"bootstrap_servers": bootstrap.split(",")})
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{STATE} === 'Broker 3 late'")
             await browser.evaluate(f"""window.shown = [];
               new MutationObserver(() => shown.push([{TONE}, ...{ROWS}]))
                 .observe(at("brokers"), {{ childList: true }})""")
-            await browser.until(f"shown.length >= 10 && {STATE} === 'Broker 3 late'")
+            await browser.until("shown.length >= 10")
             shown = await browser.evaluate("shown")
-            assert [(tone, late) for tone, _, _, late in shown if tone == "good" or late.startswith("not late")] == []
+            assert {(tone, late) for tone, _, _, late in shown} == {("warn", "late")}
             assert browser.errors == []
 
 
 async def test_a_slightly_late_broker_of_a_quiet_cluster():
     async with Backend(embedded()) as backend:
         backend.broker(3).replay_delay_ms = 300
-        await check_that_the_late_broker_is_never_on_time(backend.bootstrap_servers)
+        await check_that_the_late_broker_stays_late(backend.bootstrap_servers)
 
 
 @pytest.mark.kafka
 async def test_a_slightly_late_broker_of_quiet_real_kafka(kafka):
     kafka.lag(300)
-    await check_that_the_late_broker_is_never_on_time(kafka.bootstrap)
+    await check_that_the_late_broker_stays_late(kafka.bootstrap)
 
 
 async def test_the_settings_are_shown_and_eventual_is_not_green():
