@@ -8,7 +8,7 @@ and `codec.splice` read and change messages without decoding them fully.
 Read `schema` first, and then one table in `messages`. To read a request, `frames` cuts the request from the stream, and
 `headers` reads the header. `registry` finds the table, and `compiled` builds a decoder from the table for that version.
 
-    whole messages         decoding, encoding, layout, memory; tests compare them with `constructs`
+    whole messages         decoding, encoding, layout, memory; `constructs` is a second decoder
     long messages          pausing, piecewise, returned
     reading only a part    skipper, skipping, walk, fields, error_scan, topics, topic_cursor, produce_acks, use_requests
     changing only a part   splice, fixed_length, tags, older_metadata, produce_topics

@@ -1,7 +1,6 @@
 """Builds and caches a decoder and an encoder for one version of a message. A `Table` lists the message's fields.
 
-Property tests compare these functions with a second implementation, `codec.constructs`, on valid values and on
-arbitrary bytes.
+Property tests compare these functions with a second implementation, on valid values and on arbitrary bytes.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,65 +1,33 @@
-"""Decodes and encodes Kafka messages with the `construct` library. This is a slower alternative to `codec.compiled`.
+"""Decodes Kafka messages with the `construct` library. This is a slower alternative to `codec.compiled`.
 `tidegate inspect` uses this module, because it reports the byte range of each field.
 
-Besides `parse` and `build`, the objects in this module have the method `parts`, which parses lazily and reports the
-offsets of each field. So `inspect` needs memory for only one field at a time, and can show everything that precedes an
-error.
+The method `parts` parses lazily. So `inspect` needs memory for only one field at a time, and can show everything that
+precedes an error.
 
 Property tests check that this module and `codec.compiled` give the same results. The two use the same message tables,
-but share no code that reads or writes bytes. This module is many times slower, so it is not used on hot paths.
+but share no code that reads bytes. This module is many times slower, so it is not used on hot paths.
 """
 
-import io
-from collections.abc import Generator, Mapping
+from collections.abc import Generator
 from functools import cache
 from typing import Any, BinaryIO, Final, Literal, NamedTuple
 
 import construct as c
 
-from tidegate.codec.compiled import check_version
 from tidegate.codec.decoding import UNKNOWN_TAGS, default_factory, join
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.layout import minimum_size
-from tidegate.codec.pausing import finish
 from tidegate.codec.primitives import STRING_BYTES_MAX
-from tidegate.codec.schema import Array, Scalar, Struct, Table, Type
-
-
-def parse(table: Table, version: int, body: bytes) -> Any:
-    """Decodes a whole message body, and returns a dict of its fields. Raises `CodecError` if the body is malformed.
-
-    The dict is the same as with `codec.compiled.decoder`.
-    """
-    check_version(table, version)
-    stream = io.BytesIO(body)
-    value = construct_of(table.body, version, table.is_flexible(version), table.title).parse_stream(stream)
-    if stream.tell() != len(body):
-        raise CodecError(stream.tell(), table.title, "bytes left over")
-    return value
-
-
-def build(table: Table, version: int, value: Mapping[str, Any]) -> bytes:
-    """Encodes the mapping `value` as a message body, and returns the bytes. Raises `CodecError` if `value` cannot be
-    encoded.
-
-    The result is the same as with `codec.compiled.encoder`.
-    """
-    check_version(table, version)
-    try:
-        return bytes(construct_of(table.body, version, table.is_flexible(version), table.title).build(value))
-    except (c.ConstructError, UnicodeEncodeError, TypeError, AttributeError) as error:
-        raise CodecError(0, table.title, str(error)) from error
+from tidegate.codec.schema import Array, Scalar, Struct, Type
 
 
 @cache
 def construct_of(of: Type, version: int, flexible: bool, path: str, nullable: bool = False) -> "Value":
-    """Returns a `construct` object that decodes and encodes values of the type `of`. `path` is the field name to use in
-    error messages.
-    """
+    """Returns an object that decodes values of the type `of`. `path` is the field name to use in error messages."""
     length = _COMPACT_LENGTH if flexible else c.Int16sb if of is Scalar.STRING else c.Int32sb
     match of:
         case Struct():
-            return _Struct(of, version, flexible, path, nullable, _PRESENCE if nullable else c.Computed(0))
+            return _Struct(of, version, flexible, path, nullable, c.Int8sb if nullable else c.Computed(0))
         case Array():
             return _Array(of, version, flexible, path, nullable, length)
         case _ if of in _FIXED:
@@ -90,7 +58,6 @@ _FIXED: Final = {
     Scalar.INT16: c.Int16sb,
     Scalar.UINT16: c.Int16ub,
     Scalar.INT32: c.Int32sb,
-    Scalar.UINT32: c.Int32ub,
     Scalar.INT64: c.Int64sb,
     Scalar.FLOAT64: c.Float64b,
     Scalar.UUID: c.Bytes(16),
@@ -102,23 +69,20 @@ _VARINT: Final = c.ExprAdapter(
         lambda groups, _: len(groups) < 5 or groups[4] <= 0x0F,
     ),
     lambda groups, _: sum((group & 0x7F) << 7 * at for at, group in enumerate(groups)),
-    lambda number, _: c.VarInt.build(number),
+    None,
 )
-_COMPACT_LENGTH: Final = c.ExprAdapter(_VARINT, c.obj_ - 1, c.obj_ + 1)
-_PRESENCE: Final = c.ExprAdapter(c.Int8sb, c.obj_, lambda length, _: -1 if length < 0 else 1)
-_TAG_SECTION: Final = c.PrefixedArray(_VARINT, c.Sequence(_VARINT, c.Prefixed(_VARINT, c.GreedyBytes)))
+_COMPACT_LENGTH: Final = c.ExprAdapter(_VARINT, c.obj_ - 1, None)
 _CONTEXT: Final = c.Container()
 
 
-class Value(c.Subconstruct):  # type: ignore[misc]  # construct is untyped
-    """A `construct` object that decodes and encodes one field of fixed size. Its subclasses handle the fields of
-    variable size.
+class Value:
+    """Decodes one field of fixed size. Its subclasses handle the fields of variable size.
 
     In the subclasses, `subcon` reads the length that precedes the content. A negative length means null.
     """
 
     def __init__(self, of: Any, version: int, flexible: bool, path: str, nullable: bool, subcon: Any) -> None:
-        super().__init__(subcon)
+        self.subcon = subcon
         self.of, self.version, self.flexible, self.path, self.nullable = of, version, flexible, path, nullable
 
     def parts(self, stream: BinaryIO, name: str, depth: int, keep: bool) -> Parts:
@@ -134,9 +98,6 @@ class Value(c.Subconstruct):  # type: ignore[misc]  # construct is untyped
         yield Part(start, stream.tell(), depth, name, self.of, value)
         return value
 
-    def _parse(self, stream: BinaryIO, context: Any, path: str) -> Any:
-        return finish(self.parts(stream, "", 0, True))
-
 
 class _Prefixed(Value):
     def parts(self, stream: BinaryIO, name: str, depth: int, keep: bool) -> Parts:
@@ -149,9 +110,8 @@ class _Prefixed(Value):
         yield prefix
         return None
 
-    def _build(self, value: Any, stream: BinaryIO, context: Any, path: str) -> None:
-        length, content = (-1, b"") if value is None and self.nullable else self._encoded(value)
-        stream.write(self.subcon.build(length) + content)
+    def _content(self, stream: BinaryIO, prefix: Part, length: int, keep: bool, /) -> Parts:
+        raise NotImplementedError
 
 
 class _Bytes(_Prefixed):
@@ -159,22 +119,14 @@ class _Bytes(_Prefixed):
         _require_bytes(stream, length, prefix.end, self.path, f"{length} bytes announced")
         value: Any = stream.read(length)
         if self.of is Scalar.STRING:
-            self._check_string(length, prefix.end)
+            if length > STRING_BYTES_MAX:
+                raise CodecError(prefix.end, self.path, f"a string of {length} bytes; Kafka allows {STRING_BYTES_MAX}")
             try:
                 value = value.decode()
             except UnicodeDecodeError as error:
                 raise CodecError(prefix.end + error.start, self.path, "not UTF-8") from None
         yield prefix._replace(end=stream.tell(), kind=self.of, value=value)
         return value
-
-    def _encoded(self, value: Any) -> tuple[int, bytes]:
-        if self.of is Scalar.STRING:
-            self._check_string(len(value := value.encode()), 0)
-        return len(value), value
-
-    def _check_string(self, length: int, offset: int) -> None:
-        if length > STRING_BYTES_MAX:
-            raise CodecError(offset, self.path, f"a string of {length} bytes; Kafka allows {STRING_BYTES_MAX}")
 
 
 class _Array(_Prefixed):
@@ -193,9 +145,6 @@ class _Array(_Prefixed):
                 values.append(value)
         return values
 
-    def _encoded(self, values: Any) -> tuple[int, bytes]:
-        return len(values), c.Array(len(values), self.element).build(values)
-
 
 class _Struct(_Prefixed):
     def __init__(self, of: Struct, version: int, flexible: bool, path: str, *others: Any) -> None:
@@ -205,14 +154,14 @@ class _Struct(_Prefixed):
             f.name: construct_of(f.type, version, flexible, join(path, f.name), f.nullable_in(version)) for f in own
         }
         self.defaults = {f.name: default_factory(f, version) for f in own}
-        self.untagged = c.Struct(*(f.name / self.fields[f.name] for f in own if f.tag is None))
+        self.untagged = [f.name for f in own if f.tag is None]
         self.tagged = {f.tag: f.name for f in own if f.tag is not None}
 
     def _content(self, stream: BinaryIO, prefix: Part, _: int, keep: bool) -> Parts:
         yield prefix._replace(kind="struct")
         value = {}
-        for field in self.untagged.subcons:
-            value[field.name] = yield from field.subcon.parts(stream, field.name, prefix.depth + 1, keep)
+        for name in self.untagged:
+            value[name] = yield from self.fields[name].parts(stream, name, prefix.depth + 1, keep)
         return value | (yield from self._tags(stream, prefix.depth + 1, keep)) if self.flexible else value
 
     def _tags(self, stream: BinaryIO, depth: int, keep: bool) -> Parts:
@@ -236,14 +185,6 @@ class _Struct(_Prefixed):
             if (has := stream.tell() - at) != size:
                 raise CodecError(at, self.fields[name].path, f"tag {tag} announced {size} bytes and has {has}")
         return value
-
-    def _encoded(self, given: Any) -> tuple[int, bytes]:
-        value = {name: given.get(name, default()) for name, default in self.defaults.items()}
-        tags = dict(given.get(UNKNOWN_TAGS, {}))
-        for tag, name in self.tagged.items():
-            if (content := self.fields[name].build(value[name])) != self.fields[name].build(self.defaults[name]()):
-                tags[tag] = content
-        return 0, self.untagged.build(value) + (_TAG_SECTION.build(sorted(tags.items())) if self.flexible else b"")
 
 
 def _read(number: Any, stream: BinaryIO, path: str) -> Any:

@@ -15,25 +15,11 @@ from collections.abc import Iterator
 
 from tidegate.codec.inspect.capture_files import is_capture
 from tidegate.codec.inspect.conversation import pcap_sections
-from tidegate.codec.inspect.frame import Api, request_section, response_section
-from tidegate.codec.inspect.model import Entry, Fault, Section, UnreadableInput
+from tidegate.codec.inspect.model import Fault, Section, UnreadableInput
 from tidegate.codec.inspect.segment import looks_like_segment, segment_sections
 from tidegate.codec.inspect.text_input import is_text, lines_of, text_sections
 
-__all__ = [
-    "START_BYTES",
-    "Api",
-    "Entry",
-    "Fault",
-    "Section",
-    "UnreadableInput",
-    "pcap_sections",
-    "request_section",
-    "response_section",
-    "sections",
-    "segment_sections",
-    "text_sections",
-]
+__all__ = ["START_BYTES", "Fault", "UnreadableInput", "sections"]
 
 START_BYTES = 4096
 """The number of bytes at the start of a file that `sections` needs to detect the format, or to reject the file."""

@@ -56,31 +56,28 @@ class Api(NamedTuple):
         return f"{api_name(self.api_key)} v{self.api_version}"
 
 
-def request_section(frame: bytes, *, where: str = "", base: int = 0) -> Section:
+def request_section(frame: bytes, *, where: str = "") -> Section:
     """Returns the `Section` that shows the fields of a request frame.
 
     Args:
         frame: The frame, including its four-byte size.
         where: A prefix for the section's title.
-        base: The offset of the frame in the input.
     """
     api = f"{Api(*struct.unpack_from('>hh', frame, SIZE_BYTES))}" if len(frame) >= SIZE_BYTES + 4 else "?"
     items = _with_fault(frame, _request(frame))
-    return Section(title=f"{where}request {api}", buffer=frame, items=items, base=base)
+    return Section(title=f"{where}request {api}", buffer=frame, items=items)
 
 
-def response_section(frame: bytes, api: Api, *, where: str = "", base: int = 0) -> Section:
+def response_section(frame: bytes, api: Api, *, where: str = "") -> Section:
     """Returns a `Section` that shows the fields of a response frame. `api` holds the API key and API version of the
     request that this response answers.
 
     The other arguments are the same as in `request_section`.
     """
-    return Section(
-        title=f"{where}response {api}", buffer=frame, items=_with_fault(frame, _response(frame, api)), base=base
-    )
+    return Section(title=f"{where}response {api}", buffer=frame, items=_with_fault(frame, _response(frame, api)))
 
 
-def opaque_section(title: str, frame: bytes, *, secret: bool, base: int = 0) -> Section:
+def opaque_section(title: str, frame: bytes, *, secret: bool) -> Section:
     """Returns a `Section` that shows the frame's payload as raw bytes. If `secret` is true, the bytes are hidden."""
 
     def entries() -> Entries:
@@ -88,7 +85,7 @@ def opaque_section(title: str, frame: bytes, *, secret: bool, base: int = 0) -> 
         yield _opaque(frame, offset, 0, "payload", "", secret)
         return len(frame)
 
-    return Section(title=title, buffer=frame, items=_with_fault(frame, entries()), base=base)
+    return Section(title=title, buffer=frame, items=_with_fault(frame, entries()))
 
 
 def api_name(api_key: int) -> str:

@@ -11,16 +11,17 @@ from typing import Any, Final, NamedTuple
 
 import pytest
 
+from tests.support.second_codec import build, parse
 from tidegate.codec import decode_request, decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.constructs import build, parse
 from tidegate.codec.headers import (
     encode_request_header,
     encode_response_header,
     read_request_header,
     read_response_header,
 )
-from tidegate.codec.inspect import Api, Entry, Section, request_section, response_section
+from tidegate.codec.inspect.frame import Api, request_section, response_section
+from tidegate.codec.inspect.model import Entry, Section
 from tidegate.codec.registry import request_table, response_table
 
 FOLDER: Final = Path(__file__).parent / "captured"

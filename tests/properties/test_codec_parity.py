@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.message_values import every_record, every_table, messages
+from tests.support.second_codec import build, parse
 from tidegate.codec.compiled import decoder, encoder, piecewise_encoder
-from tidegate.codec.constructs import build, parse
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.pausing import finish
 from tidegate.codec.schema import Table

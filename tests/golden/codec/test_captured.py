@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import pytest
 
+from tests.support.second_codec import build, parse
 from tidegate.codec import decode_request, decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.constructs import build, parse
 from tidegate.codec.headers import (
     encode_request_header,
     encode_response_header,

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.support.second_codec import build, parse
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.constructs import build, parse
 from tidegate.codec.errors import CodecError
 from tidegate.codec.registry import request_table, response_table
 

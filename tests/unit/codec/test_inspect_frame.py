@@ -16,18 +16,10 @@ from tidegate.codec.compiled import decoder, encoder
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.errors import CodecError
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
-from tidegate.codec.inspect import (
-    Api,
-    Entry,
-    Fault,
-    Section,
-    UnreadableInput,
-    request_section,
-    response_section,
-    sections,
-)
+from tidegate.codec.inspect import Fault, UnreadableInput, sections
 from tidegate.codec.inspect.body import BodyReader
-from tidegate.codec.inspect.model import SECRET
+from tidegate.codec.inspect.frame import Api, request_section, response_section
+from tidegate.codec.inspect.model import SECRET, Entry, Section
 from tidegate.codec.inspect.render import line
 from tidegate.codec.inspect.secrets import SECRET_FIELDS
 from tidegate.codec.registry import known_versions

@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 from tidegate.codec import encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
-from tidegate.codec.inspect import Entry, Fault, Section, UnreadableInput, sections
-from tidegate.codec.inspect.model import SECRET
+from tidegate.codec.inspect import Fault, UnreadableInput, sections
+from tidegate.codec.inspect.model import SECRET, Entry, Section
 from tidegate.codec.inspect.render import line
 
 FIN, SYN, RST, ACK = 0x01, 0x02, 0x04, 0x10

@@ -12,8 +12,11 @@ from hypothesis import strategies as st
 from tidegate.codec import encode_response
 from tidegate.codec.errors import CodecError
 from tidegate.codec.headers import ResponseHeader, encode_response_header
-from tidegate.codec.inspect import Api, Entry, Fault, Section, compression, response_section, sections, segment_sections
+from tidegate.codec.inspect import Fault, compression, sections
+from tidegate.codec.inspect.frame import Api, response_section
+from tidegate.codec.inspect.model import Entry, Section
 from tidegate.codec.inspect.render import line
+from tidegate.codec.inspect.segment import segment_sections
 from tidegate.codec.log.batches import read_batch
 from tidegate.codec.log.checksum import crc32c
 from tidegate.codec.log.control_records import ControlType, encode_control_record
