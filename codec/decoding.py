@@ -186,7 +186,7 @@ def _blob_decoder(of: Scalar, flexible: bool, nullable: bool, path: str) -> _Rea
     def decode(buffer: bytes, offset: int, budget: Budget) -> tuple[str | bytes | None, int]:
         length, start = read_length(buffer, offset)
         if length < 0:
-            _check_null(nullable, offset, path)
+            check_null(nullable, path, offset)
             return None, start
         end = slice_end(buffer, start, length, path)
         return decode_utf8(buffer, start, end, path) if text else bytes(buffer[start:end]), end
@@ -204,7 +204,7 @@ def _array_decoder(of: Array, version: int, flexible: bool, nullable: bool, path
     def decode(buffer: bytes, offset: int, budget: Budget) -> tuple[list[Any] | None, int]:
         count, start = read_count(buffer, offset)
         if count < 0:
-            _check_null(nullable, offset, path)
+            check_null(nullable, path, offset)
             return None, start
         if count * element_size_min > len(buffer) - start:
             raise Truncated(offset, path, f"{count} elements announced, {len(buffer) - start} bytes left")
@@ -274,7 +274,8 @@ def _nullable_struct(decode: _Read, path: str) -> _Read:
     return nullable
 
 
-def _check_null(nullable: bool, offset: int, path: str) -> None:
+def check_null(nullable: bool, path: str, offset: int = 0) -> None:
+    """Raises `CodecError` unless the field at `path`, whose value is null, is `nullable`."""
     if not nullable:
         raise CodecError(offset, path, "null, which this version does not allow")
 

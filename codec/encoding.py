@@ -9,7 +9,7 @@ import struct
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
-from tidegate.codec.decoding import UNKNOWN_TAGS, join
+from tidegate.codec.decoding import UNKNOWN_TAGS, check_null, join
 from tidegate.codec.errors import CodecError
 from tidegate.codec.layout import FORMAT, fixed_format, runs
 from tidegate.codec.pausing import Pausing
@@ -84,7 +84,7 @@ def _piecewise_array_step(field: Field, of: Struct, version: int, flexible: bool
     def step(value: Mapping[str, Any], out: bytearray) -> Pausing[None]:
         elements = value.get(field.name, field.default)
         if elements is None:
-            _check_null(field.nullable_in(version), path)
+            check_null(field.nullable_in(version), path)
             out += write_count(-1)
             return
         start = len(out)
@@ -192,7 +192,7 @@ def _blob_encoder(of: Scalar, flexible: bool, nullable: bool, path: str) -> Enco
 
     def encode(value: Any, out: bytearray) -> None:
         if value is None:
-            _check_null(nullable, path)
+            check_null(nullable, path)
             out += write_length(-1)
             return
         if text:
@@ -217,7 +217,7 @@ def _array_encoder(of: Array, version: int, flexible: bool, nullable: bool, path
 
     def encode(value: Any, out: bytearray) -> None:
         if value is None:
-            _check_null(nullable, path)
+            check_null(nullable, path)
             out += write_count(-1)
             return
         out += write_count(len(value))
@@ -253,11 +253,6 @@ def _nullable_struct(encode: Encode) -> Encode:
         encode(value, out)
 
     return nullable
-
-
-def _check_null(nullable: bool, path: str) -> None:
-    if not nullable:
-        raise CodecError(0, path, "null, which this version does not allow")
 
 
 def _tags_step(of: Struct, version: int, path: str) -> Encode:

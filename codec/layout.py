@@ -7,6 +7,7 @@ encoders and skippers that are built from the message tables use this module.
 
 import struct
 from collections.abc import Iterable, Iterator
+from itertools import groupby
 from typing import Final
 
 from tidegate.codec.schema import Array, Field, Scalar, Struct, Type
@@ -17,7 +18,6 @@ FORMAT: Final[dict[Scalar, str]] = {
     Scalar.INT16: "h",
     Scalar.UINT16: "H",
     Scalar.INT32: "i",
-    Scalar.UINT32: "I",
     Scalar.INT64: "q",
     Scalar.FLOAT64: "d",
     Scalar.UUID: "16s",
@@ -62,14 +62,9 @@ def runs(fields: Iterable[Field]) -> Iterator[tuple[Field, ...]]:
     """Splits `fields` into groups, and yields the groups in order. Consecutive fields of fixed size share one group.
     Any other field is alone in its group.
     """
-    run: list[Field] = []
-    for field in fields:
-        if fixed_format(field) is not None:
-            run.append(field)
-            continue
-        if run:
-            yield tuple(run)
-            run = []
-        yield (field,)
-    if run:
-        yield tuple(run)
+    for is_fixed, group in groupby(fields, lambda field: fixed_format(field) is not None):
+        run = tuple(group)
+        if is_fixed:
+            yield run
+        else:
+            yield from ((field,) for field in run)

@@ -95,7 +95,4 @@ def _field_bytes(field: Field, version: int) -> int:
 
 @cache
 def _dict_bytes(keys: int) -> int:
-    grown: dict[str, None] = {}
-    for key in range(keys):
-        grown[f"field_{key}"] = None
-    return sys.getsizeof(grown)
+    return sys.getsizeof({f"field_{key}": None for key in range(keys)})

@@ -61,7 +61,6 @@ class Scalar(enum.Enum):
     INT16 = "int16"
     UINT16 = "uint16"
     INT32 = "int32"
-    UINT32 = "uint32"
     INT64 = "int64"
     FLOAT64 = "float64"
     UUID = "uuid"
@@ -75,7 +74,6 @@ INT8: Final = Scalar.INT8
 INT16: Final = Scalar.INT16
 UINT16: Final = Scalar.UINT16
 INT32: Final = Scalar.INT32
-UINT32: Final = Scalar.UINT32
 INT64: Final = Scalar.INT64
 FLOAT64: Final = Scalar.FLOAT64
 UUID: Final = Scalar.UUID

@@ -19,7 +19,7 @@ Metadata returns LEADER_NOT_AVAILABLE.
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, Final, assert_never
+from typing import Any, Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -126,15 +126,10 @@ def timeout_response(
         return None
     if api_key == ApiKey.METADATA and _is_kafkajs_admin(api_version, request, software):
         return _without_leaders(request, cluster)
-    ending = ON_ERROR.get(api_key, OnError.CLOSE)
-    match ending:
-        case OnError.CLOSE:
-            return None
-        case OnError.ERROR:
-            body: dict[str, Any] = {"error_code": int(ERROR_CODE), "error_message": f"Tidegate: {reason}; retry"}
-            return body | _other_fields(api_key, request, cluster)
-        case _:
-            assert_never(ending)
+    if ON_ERROR.get(api_key) is not OnError.ERROR:
+        return None
+    body: dict[str, Any] = {"error_code": int(ERROR_CODE), "error_message": f"Tidegate: {reason}; retry"}
+    return body | _other_fields(api_key, request, cluster)
 
 
 def _is_kafkajs_admin(api_version: int, request: Mapping[str, Any], software: Software) -> bool:

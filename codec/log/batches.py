@@ -33,7 +33,8 @@ PREFIX_BYTES: Final = 12
 Compression = Literal["none", "gzip", "snappy", "lz4", "zstd"]
 COMPRESSIONS: Final[tuple[Compression, ...]] = ("none", "gzip", "snappy", "lz4", "zstd")
 
-_HEADER: Final = struct.Struct(">qiibIhiqqqhii")
+_HEADER: Final = struct.Struct(">q4xi5xhiqq14xi")
+"""Skips the length, the magic, the checksum and the three fields of the producer."""
 _PREFIX: Final = struct.Struct(">qi")
 _PLACE: Final = struct.Struct(">qii")
 _SPAN: Final = struct.Struct(">qiibIhi")
@@ -43,10 +44,7 @@ _MAGIC: Final = 2
 _CHECKED_AT: Final = 21
 
 _COMPRESSION_BITS: Final = 0x07
-_LOG_APPEND_TIME: Final = 0x08
-_TRANSACTIONAL: Final = 0x10
 _CONTROL: Final = 0x20
-_DELETE_HORIZON: Final = 0x40
 
 
 @final
@@ -60,16 +58,9 @@ class BatchHeader:
         partition_leader_epoch: The epoch of the leader that appended the batch, or -1 if it has not been appended.
         compression: How the records are compressed.
         last_offset_delta: The offset of the last record minus `base_offset`. Compaction does not change it.
-        base_timestamp: The time in milliseconds to which the records' timestamps are relative. See also
-            `has_delete_horizon`.
+        base_timestamp: The time in milliseconds to which the records' timestamps are relative.
         max_timestamp: The latest timestamp in milliseconds, or -1 if there is none.
-        producer_id: The id of the idempotent producer, or -1 if there is none.
-        producer_epoch: The epoch of that producer.
-        base_sequence: The sequence number of the first record.
-        is_log_append_time: Whether `max_timestamp` is the broker's append time, which then applies to every record.
-        is_transactional: Whether the batch belongs to a transaction.
         is_control: Whether the batch contains control records.
-        has_delete_horizon: Whether `base_timestamp` is the time from which tombstones may be deleted.
         records_count: The number of records.
     """
 
@@ -80,13 +71,7 @@ class BatchHeader:
     last_offset_delta: int
     base_timestamp: int = -1
     max_timestamp: int = -1
-    producer_id: int = -1
-    producer_epoch: int = -1
-    base_sequence: int = -1
-    is_log_append_time: bool = False
-    is_transactional: bool = False
     is_control: bool = False
-    has_delete_horizon: bool = False
     records_count: int
 
     @property
@@ -150,21 +135,9 @@ def read_batch_header(buffer: bytes, offset: int = 0) -> BatchHeader:
     if magic and magic[0] != _MAGIC:
         raise CodecError(offset + 16, "batch.magic", f"magic {magic[0]}; only {_MAGIC} is supported")
     try:
-        (
-            base_offset,
-            _,
-            leader_epoch,
-            _,
-            _,
-            attributes,
-            last_offset_delta,
-            base_timestamp,
-            max_timestamp,
-            producer_id,
-            producer_epoch,
-            base_sequence,
-            count,
-        ) = _HEADER.unpack_from(buffer, offset)
+        base_offset, leader_epoch, attributes, last_offset_delta, base_timestamp, max_timestamp, count = (
+            _HEADER.unpack_from(buffer, offset)
+        )
     except struct.error:
         raise Truncated(offset, "batch", f"{HEADER_BYTES} bytes wanted, {len(buffer) - offset} left") from None
     compression = attributes & _COMPRESSION_BITS
@@ -182,13 +155,7 @@ def read_batch_header(buffer: bytes, offset: int = 0) -> BatchHeader:
         last_offset_delta=last_offset_delta,
         base_timestamp=base_timestamp,
         max_timestamp=max_timestamp,
-        producer_id=producer_id,
-        producer_epoch=producer_epoch,
-        base_sequence=base_sequence,
-        is_log_append_time=bool(attributes & _LOG_APPEND_TIME),
-        is_transactional=bool(attributes & _TRANSACTIONAL),
         is_control=bool(attributes & _CONTROL),
-        has_delete_horizon=bool(attributes & _DELETE_HORIZON),
         records_count=count,
     )
 

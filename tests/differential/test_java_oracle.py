@@ -271,9 +271,7 @@ def compare(ours: list[batches.RecordBatch], javas: list[dict[str, Any]]) -> Non
         header = batch.header
         assert (header.base_offset, header.last_offset) == (other["base_offset"], other["last_offset"])
         assert other["size"] in (None, header.size)
-        for name in ("partition_leader_epoch", "compression", "max_timestamp", "producer_id", "producer_epoch"):
-            assert getattr(header, name) == other[name], name
-        for name in ("base_sequence", "is_transactional", "is_control"):
+        for name in ("partition_leader_epoch", "compression", "max_timestamp", "is_control"):
             assert getattr(header, name) == other[name], name
         assert [
             {

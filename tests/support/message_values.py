@@ -23,7 +23,6 @@ SCALARS: Final[Mapping[Scalar, st.SearchStrategy[Any]]] = {
     Scalar.INT16: st.integers(-(2**15), 2**15 - 1),
     Scalar.UINT16: st.integers(0, 2**16 - 1),
     Scalar.INT32: st.integers(-(2**31), 2**31 - 1),
-    Scalar.UINT32: st.integers(0, 2**32 - 1),
     Scalar.INT64: st.integers(-(2**63), 2**63 - 1),
     Scalar.FLOAT64: st.floats(allow_nan=False),
     Scalar.UUID: st.binary(min_size=16, max_size=16),
