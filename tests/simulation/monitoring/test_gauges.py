@@ -106,10 +106,10 @@ def test_lag_ends_with_next_round(name):
         assert scrape.gauge("lag_seconds", VICTIM) < 0.1, scrape.minute
 
 
-def test_lag_falls_before_delay():
-    scrapes = between("less-late-busy", 4.25)
-    assert scrapes[0].gauge("typical_delay_seconds", VICTIM) > 2
-    assert max(scrape.gauge("lag_seconds", VICTIM) for scrape in scrapes) < 1
+def test_lag_and_delay_fall():
+    assert between("less-late-busy", 3, 4)[-1].gauge("typical_delay_seconds", VICTIM) > 2
+    assert max(scrape.gauge("lag_seconds", VICTIM) for scrape in between("less-late-busy", 4.25)) < 1
+    assert all(0.35 <= each.gauge("typical_delay_seconds", VICTIM) <= 0.5 for each in between("less-late-busy", 5))
 
 
 @pytest.mark.parametrize("name", RECOVERIES)

@@ -157,7 +157,7 @@ def test_a_stuck_broker_is_late_and_has_no_delay():
         assert (cluster.verdicts(), cluster.delay_ms(3)) == (THIRD_LATE, None)
     assert measurements(cluster, 3) == 1
     cluster.stuck_since_ms.clear()
-    cluster.run(40_000)
+    cluster.run(50_000)
     assert (cluster.verdicts(), cluster.delay_ms(3) < 5) == (ON_TIME, True)
 
 

@@ -158,7 +158,7 @@ def test_short_delay(late_ms):
     cluster.run(10 * MINUTE_MS)
     assert all(100 < (cluster.delay_ms(3) or 0) <= late_ms for _ in cluster.scrapes(15))
     cluster.late_ms[3] = 0
-    cluster.run(200_000 if late_ms < 800 else 70_000)
+    cluster.run(70_000)
     assert not cluster.delay_ms(3)
 
 
@@ -194,7 +194,9 @@ def test_budget_of_late_brokers():
     cluster.late_ms |= {1: 300, 2: 2000, 3: 8000, 4: 30_000, 31: 120_000}
     cluster.stuck_since_ms[5] = cluster.now_ms
     sent = cluster.run(10 * MINUTE_MS)
-    assert max(sent.values()) <= 8 * 10 * IDLE_PROBES
+    # Each measurement of the delays follows a very late broker with about 25 probes.
+    assert max(sent.values()) <= 5 * 10 * IDLE_PROBES + 25 * sum(cluster.core.cluster.delays.histories[6].counts)
+    assert max(sent.values()) <= 10 * 60 / 2
     assert all(is_right(cluster, node_id) for node_id in (2, 3, 4, 30, 31))
 
 
