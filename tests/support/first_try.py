@@ -60,14 +60,14 @@ def with_kafka_python(bootstrap, topic, role):
     return repr(raised.value)
 
 
-def with_aiokafka(bootstrap, topic, role):
+def with_aiokafka(bootstrap, topic, role, **options):
     async def attempt():
         if role == "producer":
-            async with aiokafka.AIOKafkaProducer(bootstrap_servers=bootstrap) as producer:
+            async with aiokafka.AIOKafkaProducer(bootstrap_servers=bootstrap, **options) as producer:
                 await producer.send_and_wait(topic, b"one")
             return
         consumer = aiokafka.AIOKafkaConsumer(
-            topic, bootstrap_servers=bootstrap, group_id="group" if role == "group" else None
+            topic, bootstrap_servers=bootstrap, group_id="group" if role == "group" else None, **options
         )
         try:
             await consumer.start()

@@ -27,7 +27,7 @@ def final_error(wanted: ErrorCode, client_id: str | None, software: Software) ->
     TOPIC_AUTHORIZATION_FAILED. A client counts as aiokafka if it has sent no software name, or if its client id begins
     like aiokafka's default. The client id also identifies aiokafka on a connection that a sidecar has opened.
     """
-    is_aiokafka = software is Software.UNNAMED or (client_id or "").startswith("aiokafka")
+    is_aiokafka = not software.has_name or (client_id or "").startswith("aiokafka")
     return ErrorCode.TOPIC_AUTHORIZATION_FAILED if is_aiokafka else wanted
 
 

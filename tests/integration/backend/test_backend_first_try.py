@@ -65,6 +65,12 @@ def test_a_producer_does_not_wait_for_a_topic_that_nobody_creates(routes, client
     assert error in client(routes["sidecar"], f"missing-{client.__name__}", "producer")
 
 
+@pytest.mark.parametrize("route", ["direct", "sidecar"])
+@pytest.mark.parametrize(("role", "topic"), [("consumer", "orders"), ("producer", "missing")])
+def test_aiokafka_with_its_own_client_id_gets_an_error(routes, route, role, topic):
+    assert "TopicAuthorizationFailedError" in with_aiokafka(routes[route], topic, role, client_id="shop")
+
+
 @pytest.mark.kafka
 def test_a_first_try_with_java_ends_with_an_error(routes, tmp_path):
     java = Java(VERSIONS[0], tmp_path)
