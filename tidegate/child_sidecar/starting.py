@@ -16,7 +16,7 @@ from tidegate.sidecar.core.cluster.guarantee import no_head
 from tidegate.sidecar.core.cluster.ids import broker_names
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
-from tidegate.sidecar.core.routing.writes.doubts import Doubt, is_usable, listed_brokers
+from tidegate.sidecar.core.routing.writes.doubts import Doubt, hides_offsets
 from tidegate.sidecar.core.routing.writes.final_wait import WAIT_MS_MAX
 from tidegate.sidecar.net.clients.drain import until
 from tidegate.sidecar.net.clients.sockets import Sockets
@@ -37,6 +37,11 @@ TRIES: Final = 5
 HEAD_TIMEOUT_S: Final = 10.0
 """How long `why_no_head` waits for the first DescribeQuorum response. A later refusal is only in the sidecar's log."""
 _NO_COMMAND: Final = "No command can confirm them, because the brokers report no metadata offsets"
+_UNUSED: Final = (
+    "no client sent a request to the sidecar, so the command either did not need Kafka or connected directly to the "
+    "brokers. A command uses the sidecar through the address in KAFKA_BOOTSTRAP_SERVERS, or through {bootstrap} in its "
+    "arguments"
+)
 
 
 class Addresses(NamedTuple):
@@ -47,6 +52,18 @@ class Addresses(NamedTuple):
     bind: HostPort
     admin: HostPort
     node_ports: PortRange
+
+
+class Outcome(NamedTuple):
+    """What `run -- COMMAND` has to report when its sidecar has stopped.
+
+    Attributes:
+        unconfirmed: why the next step of a script cannot rely on the command's writes, and the remedy; None if it can.
+        unused: the warning that no client has sent a request to the sidecar; None if a client has sent one.
+    """
+
+    unconfirmed: str | None
+    unused: str | None
 
 
 Configure: TypeAlias = Callable[[Addresses], SidecarConfig]
@@ -166,12 +183,30 @@ def why_no_login(app: App) -> str | None:
     return None if has_logged_in(app) else next(iter(app.driver.core.cluster.obstacles.refused_logins.values()), None)
 
 
-def why_unconfirmed(app: App, no_login: str | None) -> str | None:
-    """Returns why the next step of a script cannot rely on the program's writes, and the remedy. Returns None if it
-    can. Call this after a strict wait of `serve_until`.
+async def serve_command(
+    ended: asyncio.Future[T], app: App, running: asyncio.Task[None], drain_ms: int, is_strict: Callable[[T], bool]
+) -> Outcome:
+    """Runs `serve_until` for the command of `run -- COMMAND`, and returns what the final wait has found."""
+    app.driver.core.gate.barrier.bulk_jobs.wraps_command = True
+    # The reason is taken now, because the cluster may have stopped by the end.
+    no_login = why_no_login(app)
+    await serve_until(ended, app, running, drain_ms, is_strict)
+    return Outcome(_why_unconfirmed(app, no_login), None if has_served(app) else _unused_warning(app))
 
-    `no_login` is the result of `why_no_login` at the start.
-    """
+
+def _unused_warning(app: App) -> str:
+    verdict = app.driver.core.gate.final_wait.verdict
+    if not verdict.covers_whole_log:
+        return f"{_UNUSED}. If the command has changed metadata directly, the sidecar has not waited for those changes"
+    if verdict.whole_log_without_head is None:
+        return _UNUSED
+    return (
+        f"{_UNUSED}. Without the head of the metadata log, the sidecar waits only until every broker shows the changes "
+        "of the most advanced broker. To read the log head, the login needs Describe on the cluster"
+    )
+
+
+def _why_unconfirmed(app: App, no_login: str | None) -> str | None:
     gate, cluster = app.driver.core.gate, app.driver.core.cluster
     if not has_logged_in(app) and gate.barrier.has_seen_write:
         cause = f". The cause: {no_login}" if no_login else ""
@@ -195,10 +230,12 @@ def why_unconfirmed(app: App, no_login: str | None) -> str | None:
 def _remedy(app: App, doubt: Doubt) -> str:
     """Returns what the user can do about unconfirmed writes.
 
-    Only a plain `tidegate wait` is advised. With an option that lets it do without the log head, `wait` may succeed
-    while a change is still missing.
+    Without the log head, `tidegate wait` may succeed while a change is still missing. So that form of `wait` is advised
+    only if the final wait itself would have confirmed no more.
     """
     gate, cluster = app.driver.core.gate, app.driver.core.cluster
+    if gate.final_wait.verdict.whole_log_without_head is not None:
+        return "Run `tidegate wait --require-guarantee degraded` before you rely on them"
     unfound = gate.barrier.lifecycle.unfound
     permissions = " and ".join(unfound.denied)
     if cluster.lacks_head or (cluster.head_is_refused and cluster.validator.stands_still):
@@ -212,9 +249,7 @@ def _remedy(app: App, doubt: Doubt) -> str:
         return f"The sidecar's principal lacks {permissions}; grant that for the next run. {_NO_COMMAND}"
     if doubt is Doubt.UNCHECKED:
         return f"They are too large to check; send fewer changes at a time. {_NO_COMMAND}"
-    if any(is_usable(broker, cluster) and not broker.positions for broker in listed_brokers(cluster)):
-        return _NO_COMMAND
-    return "Run `tidegate wait` before you rely on them"
+    return _NO_COMMAND if hides_offsets(cluster) else "Run `tidegate wait` before you rely on them"
 
 
 async def serve_until(

@@ -22,7 +22,7 @@ import click
 import uvloop
 
 from tidegate import child_sidecar
-from tidegate.child_sidecar.starting import has_served, serve_until, why_no_login, why_unconfirmed
+from tidegate.child_sidecar.starting import serve_command
 from tidegate.cli.exit_codes import (
     COMMAND_NOT_EXECUTABLE,
     COMMAND_NOT_FOUND,
@@ -55,7 +55,6 @@ _FAILED: Final = b"-"
 If the socket closes without one of them, the command could not be started, or the main process was killed.
 """
 _BUT: Final = "the command itself has succeeded, but"
-_NOT_AWAITED: Final = ". If the command has changed metadata directly, the sidecar has not waited for those changes"
 
 Start: TypeAlias = Callable[[], Coroutine[Any, Any, tuple[App, asyncio.Task[None]]]]
 """The function `child_sidecar.starting.start` with all its arguments."""
@@ -188,9 +187,6 @@ async def _serve(start: Start, parent: socket.socket) -> str | None:
     if not starting.done():
         return None
     app, running = starting.result()
-    # The reason is taken now, because the cluster may have stopped by the end.
-    no_login = why_no_login(app)
-    app.driver.core.gate.barrier.bulk_jobs.wraps_command = True
     config = app.config
     if "logging" in config.model_fields_set:
         logs.configure(config.logging.level, config.logging.format, sys.stderr)
@@ -202,16 +198,11 @@ async def _serve(start: Start, parent: socket.socket) -> str | None:
     drain_stderr()
     with suppress(BrokenPipeError):
         parent.send(f"{bootstrap}\n".encode())
-    await serve_until(ended, app, running, DRAIN_MS, is_strict=lambda result: result == _SUCCEEDED)
+    outcome = await serve_command(ended, app, running, DRAIN_MS, is_strict=lambda result: result == _SUCCEEDED)
     result = ended.result() if ended.done() else b""
-    if result and not has_served(app):
-        log.warning(
-            "no client sent a request to the sidecar, so the command either did not need Kafka or connected directly "
-            "to the brokers. A command uses the sidecar through the address in KAFKA_BOOTSTRAP_SERVERS, or through "
-            "{bootstrap} in its arguments%s",
-            "" if app.driver.core.gate.final_wait.verdict.covers_whole_log else _NOT_AWAITED,
-        )
-    return why_unconfirmed(app, no_login) if result == _SUCCEEDED else None
+    if result and outcome.unused:
+        log.warning("%s", outcome.unused)
+    return outcome.unconfirmed if result == _SUCCEEDED else None
 
 
 async def _wait_for_command(parent: socket.socket) -> bytes:

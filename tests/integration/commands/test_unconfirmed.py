@@ -149,12 +149,16 @@ def test_it_waits_for_a_command_that_bypasses_the_sidecar(cluster, before):
     assert "has not waited" not in errors
 
 
-def test_it_says_that_it_cannot_wait_for_direct_writes_without_a_log_head(cluster):
-    with Gateway(cluster.nodes, strips_state=True) as gateway:
-        gateway.quorum_fault = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-        with connected(gateway.bootstrap, login={"bootstrap.servers": cluster.bootstrap}) as process:
-            code, errors = ends(process)
-    assert (code, "the sidecar has not waited for those changes" in errors) == (0, True), errors
+@pytest.mark.parametrize(
+    ("hidden", "is_awaited", "warning"),
+    [("head", True, "waits only until every broker shows"), ("offsets", False, "has not waited for those changes")],
+)
+def test_it_waits_for_direct_writes_unless_the_brokers_hide_their_offsets(cluster, hidden, is_awaited, warning):
+    direct = {"bootstrap.servers": cluster.bootstrap}
+    with hiding(cluster, hidden) as bootstrap, connected(bootstrap, login=direct) as process:
+        cluster.lag(8000, broker=2)
+        code, errors = ends(process)
+    assert (code, has_topic(cluster, 2), warning in errors) == (0, is_awaited, True), errors
 
 
 def test_a_command_may_stop_its_cluster():

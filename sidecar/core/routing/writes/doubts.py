@@ -56,6 +56,11 @@ def is_usable(broker: Broker, cluster: Cluster) -> bool:
     return broker.up and broker.node_id not in cluster.obstacles.refused_logins
 
 
+def hides_offsets(cluster: Cluster) -> bool:
+    """Returns whether some usable broker reports no metadata offset."""
+    return any(is_usable(broker, cluster) and not broker.positions for broker in listed_brokers(cluster))
+
+
 def doubt_without_checks(write: Write, broker: Broker, cluster: Cluster) -> Doubt:
     """Returns the doubt about a write for which the sidecar sends no more checks."""
     if cluster.has_position(broker) and not write.still_awaited([broker]):

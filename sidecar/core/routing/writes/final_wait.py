@@ -13,11 +13,11 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from tidegate.sidecar.core.cluster.actions import LogMessage
-from tidegate.sidecar.core.cluster.ids import NEVER, UNLISTED, NodeId, broker_names
+from tidegate.sidecar.core.cluster.ids import NEVER, UNLISTED, NodeId, Offset, broker_names
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Awaited, DelayedOperation, Probes
-from tidegate.sidecar.core.routing.writes.doubts import EXCUSES, Doubt, listed_brokers
+from tidegate.sidecar.core.routing.writes.doubts import EXCUSES, Doubt, is_usable, listed_brokers
 from tidegate.sidecar.core.routing.writes.pending_writes import lacking
 from tidegate.sidecar.core.routing.writes.verdict import Verdict
 from tidegate.sidecar.core.routing.writes.write import Write
@@ -34,6 +34,8 @@ OPEN_CHECK_MS: Final = 20
 """The interval at which a strict wait checks whether the writes that were in flight or held have ended."""
 STILL_PROBE_MS: Final = 500
 """The interval at which the wait probes brokers whose metadata offsets have never moved."""
+NEXT_RECORD_MS: Final = 1000
+"""How long a strict wait without a log head expects one more record. An idle cluster writes two in this time."""
 WARN_AFTER_MS: Final = 2000
 _ENDING: Final = "ending although the last metadata changes are not known to be applied on"
 
@@ -58,6 +60,8 @@ class FinalWait(DelayedOperation):
         self._moved_ms: dict[NodeId, float] = {}
         self._warn_at_ms = NEVER_MS
         self._begun = NEVER
+        # The brokers' highest offset after the program's end, and the time until which a higher one is expected.
+        self._next_record: tuple[Offset, float] | None = None
 
     def broker_changed(self, before: Broker, broker: Broker) -> None:
         """Records that a broker responds, and the current time if its metadata offset has advanced."""
@@ -91,6 +95,7 @@ class FinalWait(DelayedOperation):
             purgatory.pause(self)
             return
         if self._is_strict:
+            retry_ms = min(retry_ms, self._locate_without_head())
             if now_ms >= self.since_ms + RESPONSE_MS_MAX:
                 self.verdict.stop_awaiting_responses()
             if self.verdict.has_open_writes:
@@ -146,6 +151,29 @@ class FinalWait(DelayedOperation):
             if node_ids := [node_id for node_id, doubt in doubts.items() if doubt is excuse]:
                 warnings.append(f"{_ENDING} {broker_names(node_ids)}, {text}")
         return warnings
+
+    def _locate_without_head(self) -> float:
+        """Takes the brokers' highest offset for the program's direct writes, if the cluster refuses the log head.
+        Returns the time at which to call this method again.
+
+        Each usable broker first has to answer a new probe. One more record is then awaited, because brokers of Kafka
+        3.9 get the log's last record half a second late. The offset only has to be visible at the brokers. To confirm
+        that they have applied it would take a later record, which a cluster without NoOp records never writes.
+        """
+        cluster, write = self._cluster, self.verdict.whole_log_without_head
+        if write is None or not write.bound.head_promised:
+            return NEVER_MS
+        probes = [broker.probe_sent for broker in listed_brokers(cluster) if is_usable(broker, cluster)]
+        if min(probes, default=NEVER) <= self._begun:
+            return NEVER_MS
+        now_ms = self._purgatory.turn.now_ms
+        self._next_record = self._next_record or (cluster.highest_position, now_ms + NEXT_RECORD_MS)
+        first_offset, until_ms = self._next_record
+        if cluster.highest_position <= first_offset and now_ms < until_ms:
+            return until_ms
+        write.waive_effect()
+        write.locate(cluster.highest_position)
+        return NEVER_MS
 
     def _watch(self, writes: Sequence[Write], node_ids: frozenset[NodeId], retry_ms: float) -> None:
         for node_id in node_ids if self._cluster.validator.stands_still else ():

@@ -14,7 +14,13 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import QUEUED, SENT, Exchange
 from tidegate.sidecar.core.exchanges.names import Names
 from tidegate.sidecar.core.routing.settings import Barrier
-from tidegate.sidecar.core.routing.writes.doubts import EXCUSES, Doubt, doubt_without_checks, listed_brokers
+from tidegate.sidecar.core.routing.writes.doubts import (
+    EXCUSES,
+    Doubt,
+    doubt_without_checks,
+    hides_offsets,
+    listed_brokers,
+)
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.core.sessions.apis import Kind, is_metadata_write
@@ -38,7 +44,7 @@ class Verdict:
         self._lacks_response = False
 
     def include_whole_log(self) -> None:
-        """Counts the next head of the metadata log as one write of the program, if the cluster reports a head.
+        """Counts the next head of the metadata log as one write of the program.
 
         Call this if the program may have made writes whose responses the sidecar has not seen.
         """
@@ -75,8 +81,21 @@ class Verdict:
 
     @property
     def covers_whole_log(self) -> bool:
-        """Whether the head of the metadata log stands for the writes whose responses the sidecar has not seen."""
+        """Whether an offset of the metadata log stands for the writes whose responses the sidecar has not seen."""
         return self._lifecycle.unfound.whole_log in self._awaited_writes()
+
+    @property
+    def whole_log_without_head(self) -> Write | None:
+        """The `Write` that stands for the program's direct writes, if the brokers' highest offset has to replace the
+        log head. It is None after a write without a response, which has the excuse `Doubt.UNANSWERED` instead.
+        """
+        cluster, write = self._cluster, self._lifecycle.unfound.whole_log
+        if write is None or write.head is not None or self._lacks_response or hides_offsets(cluster):
+            return None
+        is_located = not write.bound.head_promised
+        # Offsets that have never moved count as missing, but the wait's first probes may show that they have moved.
+        may_have_offsets = not cluster.has_no_offsets or (cluster.validator.stands_still and not is_located)
+        return write if may_have_offsets and (is_located or cluster.head_is_refused) else None
 
     def writes(self) -> list[Write]:
         """Returns the writes that may be unconfirmed, except those that are held."""
@@ -104,7 +123,8 @@ class Verdict:
         return doubts
 
     def _doubt_at(self, broker: Broker, writes: list[Write]) -> Doubt:
-        if self._is_response_awaited:
+        whole_log = self.whole_log_without_head
+        if self._is_response_awaited or (whole_log is not None and whole_log.bound.head_promised):
             return Doubt.LATE
         for write in self._held_writes():
             if not (write.is_proven_at(broker) or broker.node_id in write.read_back):
@@ -136,7 +156,7 @@ class Verdict:
         """Returns the program's pending writes, and the write that stands for the whole log."""
         writes = list(filter(self._lifecycle.counts_at_the_end, self._lifecycle.pending))
         whole_log = self._lifecycle.unfound.whole_log
-        if whole_log is not None and (whole_log.head is not None or not self._is_without_head):
+        if whole_log is not None and (whole_log.head or self.whole_log_without_head or not self._is_without_head):
             writes.append(whole_log)
         return writes
 

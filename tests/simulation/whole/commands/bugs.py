@@ -3,11 +3,13 @@
 from dataclasses import replace
 
 from tests.simulation.whole.commands.plans import Plan
+from tidegate.child_sidecar import starting
 from tidegate.sidecar.core.cluster.obstacles import Obstacles
 from tidegate.sidecar.core.routing.writes.doubts import Doubt
 from tidegate.sidecar.core.routing.writes.final_checks import LatestWrites
 from tidegate.sidecar.core.routing.writes.unfound_writes import UnfoundWrite
 from tidegate.sidecar.core.routing.writes.verdict import Verdict
+from tidegate.sidecar.core.routing.writes.write import Write
 
 
 def _judge(monkeypatch, doubt, applies):
@@ -63,6 +65,19 @@ def a_closing_tunnel_is_awaited(monkeypatch):
     monkeypatch.setattr(Obstacles, "record_port", lambda obstacles, node_id, **_: obstacles.accepting.add(node_id))
 
 
+def direct_writes_need_a_head(monkeypatch):
+    monkeypatch.setattr(Verdict, "whole_log_without_head", None)
+
+
+def direct_writes_need_a_later_record(monkeypatch):
+    monkeypatch.setattr(Write, "waive_effect", lambda _: None)
+
+
+def every_wait_counts_as_full(monkeypatch):
+    monkeypatch.setattr(starting, "_unused_warning", lambda _: starting._UNUSED)
+
+
+_DIRECT = Plan(hidden="head", bypasses=True)
 _ACLS = Plan(hidden="offsets", job="two ACLs, and one deletion")
 BUGS = (
     (open_writes_are_ignored, "zero_means_applied", Plan(leaves_after_s=1, fault="one is late")),
@@ -76,4 +91,7 @@ BUGS = (
     (assumed_offset_is_trusted, "zero_means_applied", Plan(hidden="head", job="many topics", fault="all lag")),
     (refused_connections_are_ignored, "four_has_a_reason", Plan(fault="the command stops the cluster")),
     (confirmed_brokers_are_awaited, "healthy_clusters_end_at_once", Plan()),
+    (direct_writes_need_a_head, "zero_means_applied", replace(_DIRECT, fault="one is late")),
+    (direct_writes_need_a_later_record, "healthy_means_zero", replace(_DIRECT, has_noops=False)),
+    (every_wait_counts_as_full, "a_weaker_wait_is_named", _DIRECT),
 )

@@ -17,6 +17,8 @@ def _is_blind(plan):
 
 def _lacks_permission(plan):
     """Returns whether some write of the job can be confirmed only with a permission that the sidecar lacks."""
+    if plan.bypasses:
+        return False
     needs_cluster = any(step.objects[0].kind in ("acl", "credential", "quota") for step in plan.steps)
     needs_head = not plan.has_noops and _is_blind(plan)
     is_denied = {"nothing": False, "head": needs_head or needs_cluster, "quorum": needs_head, "offsets": False}
@@ -39,16 +41,30 @@ def _excused(world):
 
 
 def zero_means_applied(world):
-    """After a 0, every unfenced broker has each write as far as the barrier demands, or is excused."""
+    """After a 0, every unfenced broker has each write as far as the barrier demands, or is excused.
+
+    Without the log head, a direct write only has to be visible, and only if some broker is up to date.
+    """
     plan = world.plan
-    if world.doubt is not None or not plan.is_strict or (plan.bypasses and plan.hidden != "nothing"):
+    is_degraded = plan.bypasses and plan.hidden != "nothing"
+    is_unseen = is_degraded and (plan.hidden == "offsets" or plan.fault in ("all are late", "all lag"))
+    if world.doubt is not None or not plan.is_strict or is_unseen:
         return
-    lacking = world.unpublished if plan.barrier == "visible" else world.unapplied
+    lacking = world.unpublished if plan.barrier == "visible" or is_degraded else world.unapplied
     if plan.hidden == "offsets" and plan.fault.endswith("logs"):
         # With ZooKeeper, only a partition's leader can be asked for its log.
         lacking &= world.leaders | world.unpublished
     if unexcused := lacking - _excused(world):
         yield world.story[-1][0], f"brokers {sorted(unexcused)} lack the writes: {plan}"
+
+
+def a_weaker_wait_is_named(world):
+    """After a direct write and a 0, the warning says if the wait has lacked the log head or the brokers' offsets."""
+    plan = world.plan
+    if plan.bypasses and plan.is_strict and world.doubt is None and not _excused(world):
+        is_named = "waits only" in world.unused or "has not waited" in world.unused
+        if is_named != (plan.hidden != "nothing"):
+            yield world.story[-1][0], f"{world.unused}: {plan}"
 
 
 def four_has_a_reason(world):
@@ -59,7 +75,7 @@ def four_has_a_reason(world):
     plan = world.plan
     may_be_late = plan.fault_s > HEALED_S and plan.fault not in (*HARMLESS, "the command stops the cluster")
     may_be_undone = world.lacks_response and plan.hidden != "nothing" and len(plan.steps) > 1
-    is_unseen = plan.bypasses and plan.hidden != "nothing"
+    is_unseen = plan.bypasses and plan.hidden == "offsets"
     has_writes = plan.bypasses or world.has_sent_write
     has_reason = (
         has_writes
@@ -91,4 +107,11 @@ def no_errors(world):
     yield from world.errors
 
 
-ORACLES = (zero_means_applied, four_has_a_reason, healthy_means_zero, healthy_clusters_end_at_once, no_errors)
+ORACLES = (
+    zero_means_applied,
+    a_weaker_wait_is_named,
+    four_has_a_reason,
+    healthy_means_zero,
+    healthy_clusters_end_at_once,
+    no_errors,
+)

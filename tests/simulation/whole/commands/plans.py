@@ -69,6 +69,7 @@ class Plan:
             that refuses DescribeQuorum; or all `offsets`, as with ZooKeeper.
         may_describe: the sidecar's user may describe the new topic.
         bypasses: the command connects directly to the brokers.
+        idles_s: the command does nothing for this long before it connects.
         tests_port: the command first opens and closes a connection to the sidecar.
         leaves_after_s: the command exits this long after it has sent its last request, unless the response comes
             sooner. None if it waits. With a negative value, it exits in the middle of the request.
@@ -88,6 +89,7 @@ class Plan:
     job: str = "a topic"
     may_describe: bool = True
     bypasses: bool = False
+    idles_s: float = 0
     tests_port: bool = False
     leaves_after_s: float | None = None
     pipelines: bool = False

@@ -34,6 +34,14 @@ def endings(world):
         Plan(hidden="offsets", job="many topics", fault="one is late"),
         Plan(bypasses=True, fault="one is late"),
         Plan(bypasses=True, fault="all create logs", is_early=True),
+        Plan(bypasses=True, hidden="head", fault="one is late"),
+        Plan(bypasses=True, hidden="quorum", fault="one pauses"),
+        Plan(bypasses=True, hidden="head", fault="one refuses the login"),
+        Plan(bypasses=True, hidden="head", has_noops=False, fault="one is late"),
+        # The sidecar has concluded that the offsets are constants, and has not probed since the write.
+        Plan(bypasses=True, hidden="head", has_noops=False, idles_s=100, fault="one is late"),
+        # As with Kafka 3.9, no broker shows the last record until half a second later.
+        Plan(bypasses=True, hidden="head", has_noops=False, fault="all lag", fault_s=0.5),
         Plan(hidden="head", has_noops=False, fault="one creates logs"),
         Plan(hidden="offsets", job="two topics, and one deletion", fault="one is late"),
     ],
@@ -53,6 +61,8 @@ def test_it_waits_until_the_fault_has_ended(plan):
         (Plan(fault="one refuses the login", fault_s=STUCK_S), "The sidecar cannot log in at broker 3"),
         (Plan(fault="the network fails", fault_s=STUCK_S), "Run `tidegate wait` before"),
         (Plan(bypasses=True, fault="one is late", fault_s=STUCK_S), "the cluster's latest metadata changes"),
+        (Plan(bypasses=True, hidden="head", fault="one is late", fault_s=STUCK_S), "--require-guarantee degraded"),
+        (Plan(bypasses=True, hidden="head", fault="the network fails", fault_s=STUCK_S), "on brokers 1, 2, 3."),
         (Plan(hidden="head", fault="all create logs", fault_s=STUCK_S), "No command can confirm them"),
         (Plan(hidden="head", has_noops=False, job="a config"), "lacks Describe on the cluster"),
         (Plan(hidden="offsets", fault="one is late", fault_s=STUCK_S), "No command can confirm them"),
@@ -81,6 +91,8 @@ def test_a_missing_permission_is_named_at_once(hidden, resource):
         (Plan(fault="one is never reached"), "broker 3, which this sidecar has never reached"),
         (Plan(has_noops=False, job="a config"), "brokers 1, 2, 3, because the metadata log stands still"),
         (Plan(fault="the command stops the cluster"), "brokers 1, 2, 3, because every broker refuses connections"),
+        (Plan(bypasses=True, hidden="head", fault="the command stops the cluster"), "every broker refuses connections"),
+        (Plan(bypasses=True, hidden="head", fault="one is never reached"), "broker 3, which this sidecar has never"),
         (Plan(hidden="offsets", job="a config"), "brokers 1, 2, 3, because no login can confirm them"),
     ],
     ids=str,
@@ -93,11 +105,19 @@ def test_each_excuse_has_its_warning(plan, excuse):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("named", [{"hidden": "head"}, {"hidden": "offsets"}, {"barrier": "none"}], ids=str)
-def test_a_command_without_clients_is_not_awaited_without_a_head_or_a_barrier(named):
+@pytest.mark.parametrize("named", [{"hidden": "offsets"}, {"barrier": "none"}], ids=str)
+def test_a_command_without_clients_is_not_awaited_without_offsets_or_a_barrier(named):
     world = CommandWorld(COMMANDS_FROM, Plan(bypasses=True, fault="one is late", **named)).run()
     assert (world.doubt, world.unpublished) == (None, {3})
     assert world.waited_s < 0.5
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_noops", [True, False])
+def test_without_a_head_it_waits_at_most_a_second_for_one_more_record(has_noops):
+    world = run(Plan(bypasses=True, hidden="head", has_noops=has_noops, job="nothing"))
+    assert (world.doubt, "waits only until" in world.unused) == (None, True)
+    assert world.waited_s < (0.7 if has_noops else 1.2)
 
 
 OVERLOOKED = {

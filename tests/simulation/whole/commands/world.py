@@ -15,7 +15,7 @@ from tests.simulation.whole.network import LateClock, Link, Network
 from tests.simulation.whole.run import Run
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import request
-from tidegate.child_sidecar.starting import serve_until, why_no_login, why_unconfirmed
+from tidegate.child_sidecar.starting import serve_command
 from tidegate.cli.run_command import DRAIN_MS
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
@@ -35,6 +35,7 @@ class CommandWorld(Run):
         has_sent_write: the command has sent a complete write.
         lacks_response: the sidecar may have got no response to one of the writes.
         doubt: why `run` exits with 4; None if it exits with 0.
+        unused: the warning that no client has used the sidecar, or None.
         waited_s: the time from the command's end to the exit.
         unapplied: the unfenced brokers that had not applied ``written`` at the exit.
         unpublished: those of them whose responses did not include it either.
@@ -115,20 +116,18 @@ class CommandWorld(Run):
         app = App(config, lambda _line: ready.set())
         running = asyncio.create_task(app.run())
         await ready.wait()
-        no_login = why_no_login(app)
         bind = app.config.listeners[0].bind
         self.addresses[THROUGH] = dict.fromkeys(BROKERS, (bind.host, bind.port))
         ended = asyncio.create_task(self._command())
-        await serve_until(ended, app, running, DRAIN_MS, is_strict=lambda _: self.plan.is_strict)
+        self.doubt, self.unused = await serve_command(ended, app, running, DRAIN_MS, lambda _: self.plan.is_strict)
         self.waited_s = elapsed_s() - ended.result()
-        self.doubt = why_unconfirmed(app, no_login)
         self.note(f"run exits with {0 if self.doubt is None else f'4: {self.doubt}'}")
         self._record_brokers()
 
     async def _command(self):
         """Returns the time at which the command has ended."""
         plan = self.plan
-        await asyncio.sleep(self._dice("start").uniform(0.2, 1.5))
+        await asyncio.sleep(plan.idles_s + self._dice("start").uniform(0.2, 1.5))
         if plan.fault == "all lag":
             # NoOp records keep arriving late, so the brokers' offsets rise although they lack the writes.
             for broker in self.cluster.backend.brokers.values():
