@@ -190,7 +190,12 @@ def read_command_config(path: str | Path, *, interface: Interface = "options") -
 
 
 def _from_properties(
-    path: str | Path, content: bytes, interface: Interface = "config", *, is_check: bool = False
+    path: str | Path,
+    content: bytes,
+    interface: Interface = "config",
+    *,
+    is_check: bool = False,
+    has_default_brokers: bool = False,
 ) -> dict[str, Any] | None:
     """Translate a Kafka client's properties file into keys of the configuration section `cluster`, and return these
     keys as a dict. Return None if the file seems to be Tidegate's own YAML configuration instead.
@@ -198,12 +203,14 @@ def _from_properties(
     Args:
         is_check: the user has asked to check the file. Then warn of every unused security protocol in the file, even
             if there is a good reason why it is unused, and refuse a file that sets neither brokers nor a protocol.
+        has_default_brokers: the Helm chart's default brokers apply if the file names none. Then refuse a blank
+            `bootstrap.servers`, because the file's password is meant for other brokers.
 
     Raises:
         ConfigError: the file is invalid, or looks like an application's configuration.
     """
     # Imported here, so that a sidecar without a properties file starts sooner.
-    from tidegate.config.clients.client_settings import cluster_keys, nothing_found
+    from tidegate.config.clients.client_settings import cluster_keys, nothing_found, refuse_blank_servers
     from tidegate.config.clients.file_kinds import are_properties, client_properties
     from tidegate.config.clients.unused_protocols import warn_of_unused_protocols
 
@@ -211,6 +218,8 @@ def _from_properties(
         return None
     properties = client_properties(content, path)
     keys = cluster_keys(properties, system_properties())
+    if has_default_brokers and "bootstrap_servers" not in keys:
+        refuse_blank_servers(properties)
     # If the file's brokers or protocol were found, any other protocol in the file is probably for a second cluster.
     is_understood = "bootstrap_servers" in keys or "security.protocol" in properties
     if keys["security"].protocol == "PLAINTEXT" and (is_check or not is_understood):
@@ -230,11 +239,12 @@ def _with_command_config(document: Document) -> Any:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
             if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
-            keys = _from_properties(path, read_unmarked(path))
+            prefers_file = os.environ.get(_PREFER_FILE_BROKERS) == "true"
+            keys = _from_properties(path, read_unmarked(path), has_default_brokers=prefers_file)
             if keys is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
             merged: dict[Any, Any] = {**keys, **cluster, "command_config": path}
-            if os.environ.get(_PREFER_FILE_BROKERS) == "true":
+            if prefers_file:
                 # A file that the application uses too might name the sidecar as its bootstrap server. Skip such
                 # addresses.
                 listeners = _listener_addresses(sections.get("listeners"))

@@ -17,6 +17,7 @@ from typing import Any, Final, get_args
 
 from tidegate.config.cipher_suites import OF_TLS_1_3, openssl_name
 from tidegate.config.clients.client_options import CANONICAL_LOOKUP, OF_LIBRDKAFKA, OTHER_TOKENS
+from tidegate.config.clients.kcat_lines import SERVERS
 from tidegate.config.clients.kerberos_settings import KERBEROS, translate_kerberos
 from tidegate.config.clients.login_module import KERBEROS_MODULE, take_login_module
 from tidegate.config.clients.oauth_settings import OAUTH, add_strimzi_variables, translate_oauth
@@ -76,6 +77,13 @@ def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | 
         return keys
 
 
+def refuse_blank_servers(properties: Mapping[str, Property]) -> None:
+    """Raise `ConfigError` if the properties have a key for the brokers. Call this only if they name no brokers."""
+    if blank := next((properties[key] for key in SERVERS if key in properties), None):
+        reason = "is blank, or its variable is empty; name the brokers, or remove the line to use the chart's default"
+        raise ConfigError([blank.fault(reason)])
+
+
 def nothing_found(properties: Mapping[str, Property], name: str) -> ConfigError:
     """Return the error for the file `name`, whose `properties` set neither brokers nor a security protocol. The error
     points to a line that looks like `bootstrap.servers`, if there is one.
@@ -113,7 +121,7 @@ def _without_jaas_file(properties: Mapping[str, Property], system: SystemPropert
 def _translate(properties: Mapping[str, Property], system: SystemProperties | None) -> dict[str, Any]:
     settings = Translation(properties, system)
     keys: dict[str, Any] = {}
-    if servers := settings.take("bootstrap.servers", "metadata.broker.list"):
+    if servers := settings.take(*SERVERS):
         try:
             keys["bootstrap_servers"] = parse_servers(servers.value)
         except ValueError as error:

@@ -41,9 +41,7 @@ Give the sidecar a file of its own, such as this client.properties, with --comma
   sasl.password=${env:KAFKA_PASSWORD}
   config.providers=env
   config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider"""
-"""The example names the brokers literally, because under the Helm chart an empty variable selects the chart's default
-brokers. The password's variable is not inside `sasl.jaas.config`, where a backslash would change the password.
-"""
+"""The password's variable is not inside `sasl.jaas.config`, where a backslash would change the password."""
 
 
 def are_properties(content: bytes, name: str = "") -> bool:
@@ -126,11 +124,12 @@ def _would_be_ignored(setting: Property, properties: Mapping[str, Property]) -> 
 
 def _related_files(file: Path) -> list[str]:
     """Return the names of the files that a framework would read together with `file`, relative to its folder."""
-    patterns = ["application.properties", "application.yaml", "application.yml"]
+    stems = ["application"]
     if file.name.startswith("application."):
-        patterns += ["application-*", *(f"config/{pattern}" for pattern in [*patterns, "application-*"])]
+        stems += ["application-*", "config/application", "config/application-*"]
     elif not file.name.startswith("application-"):
         return []
+    patterns = (f"{stem}.{suffix}" for stem in stems for suffix in ("properties", "yaml", "yml"))
     found = (other for pattern in patterns for other in file.parent.glob(pattern))
     return [str(other.relative_to(file.parent)) for other in found if other != file and not other.is_dir()]
 

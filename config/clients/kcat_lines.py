@@ -17,9 +17,9 @@ from tidegate.config.faults import ConfigError, Fault
 
 _BLANKS: Final = " \t\f\r\n"
 _ESCAPE: Final = re.compile(r"(?<!\\)\\++(?=[:=])")
-_SERVERS: Final = ("bootstrap.servers", "metadata.broker.list")
+SERVERS: Final = ("bootstrap.servers", "metadata.broker.list")
 _ALIASES: Final = (
-    _SERVERS,
+    SERVERS,
     ("sasl.mechanism", "sasl.mechanisms"),
     ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
     ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
@@ -56,10 +56,10 @@ def read_lines(lines: Sequence[str], name: str) -> dict[str, Line]:
         present = sorted((key for key in aliases if key in settings and settings[key].value), key=settings.__getitem__)
         for overridden in present[:-1]:
             del settings[overridden]
-    has_escapes = any("\\:" in settings[key].value for key in _SERVERS if key in settings)
+    has_escapes = any("\\:" in settings[key].value for key in SERVERS if key in settings)
     for key, (number, value) in settings.items():
         plain = without_escapes(value) if has_escapes or key == _TOKEN_ENDPOINT else value
-        settings[key] = Line(number, _normalized_servers(plain) if key in _SERVERS else plain)
+        settings[key] = Line(number, _normalized_servers(plain) if key in SERVERS else plain)
     return settings
 
 

@@ -32,6 +32,12 @@ _STORE_NONE: Final = (
     "remove the option from the sidecar's environment to trust the system's CAs"
 )
 _BLANK_STORE: Final = "has no value; name the trusted CAs here, or remove the setting to use the default trust store"
+_PLACEHOLDER: Final = re.compile(r"""(["']?)\$\{[^{}]+\}\1""")
+_TAKEN_LITERALLY: Final = (
+    "is a placeholder, which Kafka and the sidecar take literally. To read an environment variable, write ${env:NAME}, "
+    "and add the lines config.providers=env and "
+    "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+)
 _GARBLED: Final = re.compile(r"[\xc2-\xf4][\x80-\xbf]")
 """Matches the start of a UTF-8 character that was decoded as ISO 8859-1."""
 
@@ -116,10 +122,13 @@ class Translation:
         """Set a key of the sidecar's configuration, such as `ssl.ca_file`. `origin` is the client's property that the
         value comes from.
 
-        An error is recorded if another property has already set the key, or if the value could not be decoded.
+        An error is recorded if another property has already set the key, or if the value could not be decoded. A
+        password that is a placeholder, such as Spring's `${NAME}`, gets a warning.
         """
         if NOT_DECODED in origin.value:
             self.faults.append(origin.fault("has a byte that is not UTF-8; save the file with this value as UTF-8"))
+        if key.endswith(("password_file", "secret_file")) and origin.line and _PLACEHOLDER.fullmatch(origin.value):
+            self.warn(origin, _TAKEN_LITERALLY)
         if (other := self._origins.setdefault(key, origin)) is not origin:
             self.faults.append(origin.fault(f"cannot be combined with {other.key}"))
         section, _, name = key.rpartition(".")

@@ -116,6 +116,16 @@ def test_file_is_refused_beside_another_file_of_its_application(name, other):
     assert f"{REFUSAL}, which the sidecar does not read: {other} lies beside it" in str(error_of(by_option, file))
 
 
+@pytest.mark.parametrize(
+    "other",
+    ["application-1.0.jar", "application-2027-01-08.log", "application-prod.yml.bak", "config/application-a.p12"],
+)
+def test_only_properties_and_yaml_belong_to_an_application(other):
+    Path("config").mkdir()
+    saved(other, SPRING)
+    assert list(map(str, load_any(saved("application.properties", BROKERS)).bootstrap_servers)) == ["a:1"]
+
+
 def test_own_yaml_may_have_an_applications_name():
     saved("application-prod.yaml", "spring:\n")
     file = saved("application.yaml", "cluster: {bootstrap_servers: a, security: {protocol: SSL}}")
@@ -205,3 +215,55 @@ def test_preferred_file_names_the_sidecar(monkeypatch, named, listeners, expecte
     file = saved("client.properties", f"bootstrap.servers={named}")
     config = parse_sidecar(f"cluster: {{bootstrap_servers: default, command_config: {file}}}\n{listeners}", "f")
     assert list(map(str, config.cluster.bootstrap_servers)) == [expected]
+
+
+PROVIDER = (
+    "config.providers=env\nconfig.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n"
+)
+SASL = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n"
+LOGIN = f"{SASL}sasl.username=ann\nsasl.password=hunter2\n"
+JAAS = 'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="ann" password='
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["bootstrap.servers=", "bootstrap.servers = \t", "metadata.broker.list=", "bootstrap.servers=${env:BROKERS}"],
+)
+def test_blank_brokers_do_not_select_the_charts_default(monkeypatch, line):
+    monkeypatch.setenv("BROKERS", "")
+    file = saved("client.properties", f"{line}\n{LOGIN}{PROVIDER}")
+    assert list(map(str, by_key(file).cluster.bootstrap_servers)) == ["broker:9092"], "brokers that the user has named"
+    monkeypatch.setenv("TIDEGATE_PREFER_FILE_BROKERS", "true")
+    (fault,) = error_of(by_key, file).faults
+    assert (fault.name, fault.line, fault.reason.startswith("is blank")) == (file, 1, True)
+
+
+def test_missing_brokers_select_the_charts_default(monkeypatch):
+    monkeypatch.setenv("TIDEGATE_PREFER_FILE_BROKERS", "true")
+    assert list(map(str, by_key(saved("client.properties", LOGIN)).cluster.bootstrap_servers)) == ["broker:9092"]
+
+
+@pytest.mark.parametrize("load", [load_any, by_key])
+@pytest.mark.parametrize("password", ["${KAFKA_PASSWORD}", "${kafka.password:hunter2}", "${env:KAFKA_PASSWORD}"])
+@pytest.mark.parametrize("form", [JAAS + '"PASSWORD";', "sasl.password=PASSWORD\nsasl.username=ann"])
+def test_placeholder_for_a_password_gets_a_warning(load, form, password, caplog):
+    config = load(saved("client.properties", SASL + form.replace("PASSWORD", password)))
+    assert getattr(config, "cluster", config).security.sasl.password_file.content == password.encode()
+    (warning,) = caplog.messages
+    assert warning.startswith("client.properties:3: ")
+    assert ("hunter2" in warning, "KAFKA_PASSWORD" in warning) == (False, False)
+
+
+def test_advice_for_a_placeholder_works(monkeypatch, caplog):
+    monkeypatch.setenv("NAME", "hunter2")
+    load_any(saved("client.properties", f'{SASL}{JAAS}"${{NAME}}";'))
+    variable, *lines = re.findall(r"\$\{[^}]*\}|config\.providers\S*", caplog.messages.pop())
+    caplog.clear()
+    cluster = load_any(saved("client.properties", "\n".join([f'{SASL}{JAAS}"{variable}";', *lines])))
+    assert (cluster.security.sasl.password_file.content, caplog.messages) == (b"hunter2", [])
+
+
+@pytest.mark.parametrize("password", ["a${b}", "${a}b", "${a}b${c}", "${}", "$KAFKA_PASSWORD"])
+def test_password_that_is_no_placeholder_gets_no_warning(password, caplog):
+    load_any(saved("client.properties", LOGIN.replace("hunter2", password)))
+    assert caplog.messages == []
