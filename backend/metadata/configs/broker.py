@@ -6,13 +6,13 @@ Kafka can update dynamically are in `KNOWN_BROKER_CONFIGS`, so that their values
 right type once they are set. This module reads an image's configurations, and handles no requests.
 """
 
+import re
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Final, final
+from typing import Final
 
 from tidegate.backend.metadata.configs.keys import INT_MAX, LONG_MAX, ConfigKey, ConfigSource, ConfigType, at_least
 from tidegate.backend.metadata.configs.static import STATIC_BROKER_CONFIGS
-from tidegate.backend.metadata.configs.topic import TOPIC_CONFIGS, Levels, Synonym, broker_levels
+from tidegate.backend.metadata.configs.topic import TOPIC_CONFIGS, EffectiveConfig, Levels, Synonym, broker_levels
 from tidegate.backend.metadata.image.configs import ConfigResourceType, ConfigsImage
 from tidegate.backend.metadata.image.errors import ApiError
 from tidegate.codec.error_codes import ErrorCode
@@ -21,40 +21,21 @@ MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
 
 
-@final
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BrokerConfig:
-    """The effective value of one broker configuration key, together with the synonyms that DescribeConfigs reports for
-    the key.
-
-    Attributes:
-        name: The key.
-        key: The definition of the key. None if it is unknown; its value is then sensitive, as in Kafka.
-        value: The effective value; None if there is none or it is sensitive.
-        synonyms: All places where the value is set, in order of precedence.
-        read_only: Whether the key cannot be updated dynamically.
-    """
-
-    name: str
-    key: ConfigKey | None
-    value: str | None
-    synonyms: tuple[Synonym, ...]
-    read_only: bool
-
-    @property
-    def source(self) -> ConfigSource:
-        """The source of the effective value."""
-        return self.synonyms[0].source if self.synonyms else ConfigSource.DEFAULT
+def node_id_of(name: str, subject: str) -> int:
+    """Return the node id that a config resource's name stands for. An error message begins with `subject`."""
+    if not re.fullmatch(r"[+-]?[0-9]{1,10}", name):
+        raise ApiError(ErrorCode.INVALID_REQUEST, f"{subject} must be an integer, but it is: {name}")
+    return int(name)
 
 
-def broker_configs(configs: ConfigsImage, broker_id: int, static: Mapping[str, str]) -> list[BrokerConfig]:
+def broker_configs(configs: ConfigsImage, broker_id: int, static: Mapping[str, str]) -> list[EffectiveConfig]:
     """The effective configuration of a broker, ordered by key."""
     levels = broker_levels(configs, broker_id, static)
     names = {*BROKER_CONFIGS, *(name for _, settings in levels for name in settings)}
     return [_effective(name, levels) for name in sorted(names)]
 
 
-def default_broker_configs(configs: ConfigsImage) -> list[BrokerConfig]:
+def default_broker_configs(configs: ConfigsImage) -> list[EffectiveConfig]:
     """Return the configuration values that were set dynamically as defaults for all brokers, ordered by key."""
     settings = configs.of(ConfigResourceType.BROKER, "")
     levels = ((ConfigSource.DYNAMIC_DEFAULT_BROKER, settings),)
@@ -80,7 +61,7 @@ def validate_broker_configs(changed: Mapping[str, str]) -> None:
                 raise ApiError(ErrorCode.INVALID_REQUEST, error.message) from None
 
 
-def _effective(name: str, levels: Levels, *, with_default: bool = True) -> BrokerConfig:
+def _effective(name: str, levels: Levels, *, with_default: bool = True) -> EffectiveConfig:
     key = KNOWN_BROKER_CONFIGS.get(name)
     synonyms = [
         Synonym(name=name, value=settings[name], source=source) for source, settings in levels if name in settings
@@ -91,7 +72,7 @@ def _effective(name: str, levels: Levels, *, with_default: bool = True) -> Broke
         if synonyms and name in _FALLBACKS:
             fallback_name, fallback_default = _FALLBACKS[name]
             synonyms.append(Synonym(name=fallback_name, value=fallback_default, source=ConfigSource.DEFAULT))
-    return BrokerConfig(
+    return EffectiveConfig(
         name=name,
         key=key,
         value=key.canonical(synonyms[0].value) if key is not None and synonyms else None,

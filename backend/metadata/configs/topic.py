@@ -70,17 +70,26 @@ class Synonym:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EffectiveConfig:
-    """The effective value of one configuration key for one topic. `synonyms` lists every place that sets the value,
-    highest precedence first.
+    """The effective value of one configuration key of a topic or a broker, together with the synonyms that
+    DescribeConfigs reports for the key.
+
+    Attributes:
+        name: The key.
+        key: The definition of the key. None if it is unknown; its value is then sensitive, as in Kafka.
+        value: The effective value; None if there is none or it is sensitive.
+        synonyms: All places where the value is set, in order of precedence.
+        read_only: Whether the key cannot be updated dynamically.
     """
 
-    key: ConfigKey
-    value: str
+    name: str
+    key: ConfigKey | None
+    value: str | None
     synonyms: tuple[Synonym, ...]
+    read_only: bool = False
 
     @property
     def source(self) -> ConfigSource:
-        """Where the effective value comes from, such as the topic's own configuration or the default."""
+        """The source of the effective value."""
         return self.synonyms[0].source if self.synonyms else ConfigSource.DEFAULT
 
 
@@ -137,7 +146,8 @@ def _effective(topic_key: TopicConfigKey, own: Mapping[str, str], levels: Levels
         fallback_name, fallback_default = topic_key.broker_fallback
         synonyms.append(Synonym(name=fallback_name, value=fallback_default, source=ConfigSource.DEFAULT))
     assert key.default is not None
-    return EffectiveConfig(key=key, value=synonyms[0].value if synonyms else key.default, synonyms=tuple(synonyms))
+    value = synonyms[0].value if synonyms else key.default
+    return EffectiveConfig(name=key.name, key=key, value=value, synonyms=tuple(synonyms))
 
 
 def validate_topic_configs(configs: Mapping[str, str]) -> None:

@@ -4,18 +4,17 @@ A topic inherits configurations of the broker that describes it. A broker descri
 Errors and messages are those of Kafka 4.4.
 """
 
-import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
 from tidegate.backend.metadata.access.authorizer import AclOperation
 from tidegate.backend.metadata.access.config_access import config_authorization_error
-from tidegate.backend.metadata.configs.broker import BrokerConfig, broker_configs, default_broker_configs
+from tidegate.backend.metadata.configs.broker import broker_configs, default_broker_configs, node_id_of
 from tidegate.backend.metadata.configs.client_metrics import CLIENT_METRICS_CONFIGS
 from tidegate.backend.metadata.configs.group import GROUP_CONFIGS
 from tidegate.backend.metadata.configs.keys import ConfigSource, ConfigType
-from tidegate.backend.metadata.configs.topic import Synonym, effective_configs
+from tidegate.backend.metadata.configs.topic import EffectiveConfig, Synonym, effective_configs
 from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.image.configs import ConfigResourceType
 from tidegate.backend.metadata.image.errors import ApiError
@@ -29,7 +28,6 @@ UNEXPECTED_REQUEST: Final = (
     "This most likely occurs because of a request being malformed by the client library or the message was sent to an "
     "incompatible broker. See the broker logs for more details."
 )
-_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,10}")
 
 
 def describe_configs(request: Mapping[str, Any], reader: Reader) -> Body:
@@ -107,22 +105,19 @@ def _topic(name: str, reader: Reader) -> list[Body]:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "")
     own = reader.image.configs.of(ConfigResourceType.TOPIC, name)
     effective = effective_configs(own, reader.image.configs, reader.node_id, reader.static_configs)
-    return [
-        _entry(config.key.name, config.value, config.key.type, config.source, synonyms=config.synonyms)
-        for config in effective
-    ]
+    return [_effective_entry(config) for config in effective]
 
 
 def _broker(name: str, reader: Reader) -> list[Body]:
     if not name:
-        return [_broker_entry(config) for config in default_broker_configs(reader.image.configs)]
-    if _broker_id(name) != reader.node_id:
+        return [_effective_entry(config) for config in default_broker_configs(reader.image.configs)]
+    if node_id_of(name, "Broker id") != reader.node_id:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
             f"Unexpected broker id, expected {reader.node_id} or empty string, but received {name}",
         )
     configs = broker_configs(reader.image.configs, reader.node_id, reader.static_configs)
-    return [_broker_entry(config) for config in configs]
+    return [_effective_entry(config) for config in configs]
 
 
 def _broker_logger(name: str, reader: Reader) -> list[Body]:
@@ -131,7 +126,7 @@ def _broker_logger(name: str, reader: Reader) -> list[Body]:
     """
     if not name:
         raise ApiError(ErrorCode.INVALID_REQUEST, "Broker id must not be empty")
-    if _broker_id(name) != reader.node_id:
+    if node_id_of(name, "Broker id") != reader.node_id:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Unexpected broker id, expected {reader.node_id} but received {name}"
         )
@@ -181,8 +176,8 @@ def _selected(configs: list[Body], names: Iterable[str] | None) -> list[Body]:
     return [config for config in configs if config["name"] in requested] if requested else configs
 
 
-def _broker_entry(config: BrokerConfig) -> Body:
-    """Build the DescribeConfigs entry for one broker configuration.
+def _effective_entry(config: EffectiveConfig) -> Body:
+    """Build the DescribeConfigs entry for one configuration of a topic or a broker.
 
     As in Kafka, an unknown key is marked as sensitive, because its value may be a secret.
     """
@@ -220,9 +215,3 @@ def _entry(
         "config_type": config_type.value,
         "documentation": None,
     }
-
-
-def _broker_id(name: str) -> int:
-    if not _INTEGER.fullmatch(name):
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"Broker id must be an integer, but it is: {name}")
-    return int(name)

@@ -5,14 +5,13 @@ Validates first as Kafka's brokers do before they forward, then as its controlle
 succeeds or fails by itself. Errors and messages are those of Kafka 4.4.
 """
 
-import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from tidegate.backend.metadata.access.authorizer import Access, AclOperation
 from tidegate.backend.metadata.access.config_access import config_authorization_error
-from tidegate.backend.metadata.configs.broker import KNOWN_BROKER_CONFIGS, validate_broker_configs
+from tidegate.backend.metadata.configs.broker import KNOWN_BROKER_CONFIGS, node_id_of, validate_broker_configs
 from tidegate.backend.metadata.configs.keys import ConfigType
 from tidegate.backend.metadata.image.configs import ConfigResourceType
 from tidegate.backend.metadata.image.errors import ApiError
@@ -26,7 +25,6 @@ from tidegate.codec.error_codes import ErrorCode
 LOG_LEVELS: Final = ("DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN")
 ROOT_LOGGER: Final = "root"
 _BROKER_TYPES: Final = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
-_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,10}")
 _OPERATIONS: Final = {OpType.APPEND: "append", OpType.SUBTRACT: "subtract"}
 
 
@@ -124,7 +122,7 @@ def _check_broker(image: Image, name: str, changes: Iterable[Change], broker_id:
 
     A request may change only the configuration of the broker that received it, or the default for all brokers.
     """
-    if name and _node_id(name) != broker_id:
+    if name and node_id_of(name, "Node id") != broker_id:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unexpected broker id, expected {broker_id}, but received {name}")
     after = dict(image.configs.of(ConfigResourceType.BROKER, name))
     for change in changes:
@@ -152,7 +150,7 @@ def _check_loggers(name: str, changes: Iterable[Change], broker_id: int) -> None
     """Validate changes of log levels as Kafka does. The backend has none of Kafka's loggers, so even a valid change
     fails.
     """
-    if _node_id(name) != broker_id:
+    if node_id_of(name, "Node id") != broker_id:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unexpected node id. Expected {broker_id}, but received {name}")
     for change in changes:
         match change.operation:
@@ -173,9 +171,3 @@ def _check_loggers(name: str, changes: Iterable[Change], broker_id: int) -> None
                 )
             case _:
                 raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown operation type {change.operation}")
-
-
-def _node_id(name: str) -> int:
-    if not _INTEGER.fullmatch(name):
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"Node id must be an integer, but it is: {name}")
-    return int(name)
