@@ -4,7 +4,7 @@ import errno
 
 from tidegate.backend.net.controller.active_controller import StaleBrokerEpoch
 from tidegate.backend.net.listener.listener import BindError
-from tidegate.backend.raft.replica import TruncationBelowHighWatermark
+from tidegate.backend.raft.node import TruncationBelowHighWatermark
 from tidegate.backend.storage.errors import LOST_DATA, DiskFailed, StorageError
 
 

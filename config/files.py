@@ -62,13 +62,13 @@ class DefaultTrustStore(PosixPath):
 Source: TypeAlias = Path | Inline
 
 
-def read_text(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX) -> str:
+def read_text(path: str | Source) -> str:
     """Return the text of a file. The file must be UTF-8, with or without a byte order mark.
 
     Raises:
         ConfigError: the file cannot be read, is too large, or is not UTF-8.
     """
-    return text_of(path, read_bytes(path, bytes_max))
+    return text_of(path, read_bytes(path))
 
 
 def read_secret(path: str | Source, key: str = "password_file") -> str:

@@ -44,13 +44,11 @@ from tidegate.backend.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
-from tidegate.backend.raft.node import InFlight, Node, TruncationBelowHighWatermark
+from tidegate.backend.raft.node import InFlight, Node
 from tidegate.backend.raft.pending_peers import NEVER_MS
 from tidegate.backend.raft.settings import QuorumSettings, RecoveredState
 from tidegate.backend.raft.states import Candidate, Follower, Leader, Prospective, Resigned, Unattached
 from tidegate.codec.error_codes import ErrorCode
-
-__all__ = ["NotLeader", "QuorumSettings", "RecoveredState", "Replica", "TruncationBelowHighWatermark"]
 
 
 @final

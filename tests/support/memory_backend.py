@@ -21,9 +21,11 @@ from tidegate.backend.metadata.image.records import (
     RegisterBrokerRecord,
 )
 from tidegate.backend.metadata.image.tokens import TokenSettings
-from tidegate.backend.metadata.reads.dispatch import Reader, handle_read
-from tidegate.backend.metadata.writes.dispatch import WRITES, WriteContext, WriteRequest, decide
+from tidegate.backend.metadata.reads.dispatch import handle_read
+from tidegate.backend.metadata.reads.reader import Reader
+from tidegate.backend.metadata.writes.dispatch import WRITES, decide
 from tidegate.backend.metadata.writes.features import METADATA_VERSION, SUPPORTED
+from tidegate.backend.metadata.writes.write import WriteContext, WriteRequest
 from tidegate.backend.net.listener.encoding import encode_body
 from tidegate.codec import decode_request, decode_response, encode_request, encode_response
 from tidegate.codec.pausing import finish

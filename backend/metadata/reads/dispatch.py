@@ -27,8 +27,6 @@ from tidegate.backend.metadata.reads.topics import describe_topic_partitions, me
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import Pausing
 
-__all__ = ["READS", "Reader", "handle_read"]
-
 
 def handle_read(api_key: int, api_version: int, request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """Call the handler of the request's API, and return the response body. A client that lacks a required permission on

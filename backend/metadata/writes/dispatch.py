@@ -39,8 +39,6 @@ from tidegate.backend.metadata.writes.write import (
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import Pausing
 
-__all__ = ["WRITES", "ControllerResult", "WriteContext", "WriteRequest", "decide"]
-
 
 def decide(request: WriteRequest, image: Image, context: WriteContext) -> Pausing[ControllerResult]:
     """Call the handler for the request's API, and return the response and the records to commit. `image` is the

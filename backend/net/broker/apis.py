@@ -24,7 +24,8 @@ from tidegate.backend.metadata.error_responses import error_response
 from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import Batch
 from tidegate.backend.metadata.reads.cluster import describe_cluster
-from tidegate.backend.metadata.reads.dispatch import Reader, handle_read
+from tidegate.backend.metadata.reads.dispatch import handle_read
+from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.backend.metadata.reads.records import NO_RECORDS, final_error
 from tidegate.backend.metadata.writes.write import WriteRequest
 from tidegate.backend.net.broker.missing_topics import MissingTopics

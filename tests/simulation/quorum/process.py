@@ -30,7 +30,8 @@ from tidegate.backend.raft.effects import (
 )
 from tidegate.backend.raft.interfaces import NotLeader
 from tidegate.backend.raft.messages import FetchResponse, Request, Response
-from tidegate.backend.raft.replica import QuorumSettings, Replica
+from tidegate.backend.raft.replica import Replica
+from tidegate.backend.raft.settings import QuorumSettings
 
 if TYPE_CHECKING:
     from tests.simulation.quorum.world import World

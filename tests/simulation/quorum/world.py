@@ -20,7 +20,7 @@ from tests.simulation.quorum.state_machine import Writings
 from tests.simulation.quorum.story import LINES_MAX, Story
 from tests.simulation.quorum.weather import Weather
 from tidegate.backend.raft.messages import UNLIMITED_BYTES, Request
-from tidegate.backend.raft.replica import QuorumSettings
+from tidegate.backend.raft.settings import QuorumSettings
 
 OBSERVERS_FROM: Final = 11
 """Node id of the first observer."""

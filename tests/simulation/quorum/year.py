@@ -24,7 +24,8 @@ from tidegate.backend.net.quorum.storage_effects import persist, recovered_state
 from tidegate.backend.raft.batches import SnapshotId
 from tidegate.backend.raft.effects import Effects
 from tidegate.backend.raft.interfaces import Snapshot
-from tidegate.backend.raft.replica import QuorumSettings, Replica
+from tidegate.backend.raft.replica import Replica
+from tidegate.backend.raft.settings import QuorumSettings
 from tidegate.backend.storage.log import SEGMENT_BYTES
 from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.codec.log.batches import encode_batch

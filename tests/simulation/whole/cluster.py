@@ -17,7 +17,7 @@ from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import BrokerNode, embedded
 from tidegate.backend.metadata.access.authorizer import AuthorizerSettings
 from tidegate.backend.metadata.access.client import ANONYMOUS_CLIENT
-from tidegate.backend.metadata.reads.dispatch import Reader
+from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.backend.metadata.writes.dispatch import WRITES
 from tidegate.backend.net.broker.apis import BrokerApis
 from tidegate.backend.net.listener.security import Security

@@ -12,9 +12,11 @@ from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.metadata.access.client import Client
 from tidegate.backend.metadata.image import records, sorting
 from tidegate.backend.metadata.image.tokens import TokenSettings
-from tidegate.backend.metadata.reads.dispatch import READS, Reader, handle_read
+from tidegate.backend.metadata.reads.dispatch import READS, handle_read
+from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.backend.metadata.writes import elections
-from tidegate.backend.metadata.writes.dispatch import WriteContext, WriteRequest, decide
+from tidegate.backend.metadata.writes.dispatch import decide
+from tidegate.backend.metadata.writes.write import WriteContext, WriteRequest
 from tidegate.backend.net.listener.encoding import decode_body, encode_body
 from tidegate.backend.net.quorum import turns
 from tidegate.codec import decode_request, encode_request

@@ -27,7 +27,8 @@ from tidegate.backend.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
-from tidegate.backend.raft.replica import QuorumSettings, RecoveredState, Replica
+from tidegate.backend.raft.replica import Replica
+from tidegate.backend.raft.settings import QuorumSettings, RecoveredState
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.log.batches import encode_batch, read_batch_header
 from tidegate.codec.log.records import LogRecord

@@ -8,7 +8,7 @@ from tests.unit.backend.raft.kit import Script
 from tidegate.backend.raft.batches import LogBatch
 from tidegate.backend.raft.effects import Append, LeaderAndEpoch, Truncate
 from tidegate.backend.raft.messages import BeginQuorumEpochResponse, FetchRequest, FetchResponse, VoteResponse
-from tidegate.backend.raft.replica import TruncationBelowHighWatermark
+from tidegate.backend.raft.node import TruncationBelowHighWatermark
 from tidegate.codec.error_codes import ErrorCode
 
 

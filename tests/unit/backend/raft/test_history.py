@@ -10,7 +10,7 @@ from tidegate.backend.net.quorum.log_batches import snapshot_pieces
 from tidegate.backend.raft.batches import EpochStart, SnapshotId
 from tidegate.backend.raft.history import EPOCHS_MAX, SNAPSHOT_HEAD_BYTES, History
 from tidegate.backend.raft.messages import FetchSnapshotRequest
-from tidegate.backend.raft.replica import TruncationBelowHighWatermark
+from tidegate.backend.raft.node import TruncationBelowHighWatermark
 
 LEADER = 2
 OFFERED = SnapshotId(end_offset=100, epoch=3)

@@ -10,8 +10,8 @@ from tests.unit.backend.raft.kit import Script
 from tests.unit.backend.raft.leaders import answer, committed_leader, leader
 from tidegate.backend.raft.batches import EpochEndOffset, SnapshotId
 from tidegate.backend.raft.effects import LogRead, ReadRefused
+from tidegate.backend.raft.interfaces import NotLeader
 from tidegate.backend.raft.messages import BeginQuorumEpochRequest, FetchResponse, FetchSnapshotResponse
-from tidegate.backend.raft.replica import NotLeader
 from tidegate.codec.error_codes import ErrorCode
 
 FETCH_BYTES: Final = kit.settings().fetch_max_bytes

@@ -10,8 +10,9 @@ from tests.support.memory_backend import MemoryBackend, read
 from tidegate.backend.metadata.access.client import Client
 from tidegate.backend.metadata.image.acls import ANY, AclFilter, StandardAcl
 from tidegate.backend.metadata.image.records import ClientQuotaRecord, UserScramCredentialRecord
-from tidegate.backend.metadata.reads.dispatch import Reader
-from tidegate.backend.metadata.writes.dispatch import WriteContext, WriteRequest, decide
+from tidegate.backend.metadata.reads.reader import Reader
+from tidegate.backend.metadata.writes.dispatch import decide
+from tidegate.backend.metadata.writes.write import WriteContext, WriteRequest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import finish
 

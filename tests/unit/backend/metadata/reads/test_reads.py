@@ -12,7 +12,8 @@ from tidegate.backend.metadata.image.records import (
     BrokerRegistrationChangeRecord,
     PartitionChangeRecord,
 )
-from tidegate.backend.metadata.reads.dispatch import READS, Reader
+from tidegate.backend.metadata.reads.dispatch import READS
+from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.backend.metadata.writes.dispatch import WRITES
 from tidegate.codec.api_keys import ApiKey
 

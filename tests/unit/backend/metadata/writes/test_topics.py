@@ -14,8 +14,8 @@ from tidegate.backend.metadata.image.records import (
     RemoveTopicRecord,
     TopicRecord,
 )
-from tidegate.backend.metadata.writes.dispatch import WriteContext, WriteRequest, decide
-from tidegate.backend.metadata.writes.write import ControllerResult
+from tidegate.backend.metadata.writes.dispatch import decide
+from tidegate.backend.metadata.writes.write import ControllerResult, WriteContext, WriteRequest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import finish
 

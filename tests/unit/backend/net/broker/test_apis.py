@@ -8,7 +8,8 @@ import pytest
 
 from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import Batch, NoOpRecord, Record, TopicRecord
-from tidegate.backend.metadata.reads.dispatch import Reader, handle_read
+from tidegate.backend.metadata.reads.dispatch import handle_read
+from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.backend.metadata.writes.write import WriteRequest
 from tidegate.backend.net.broker.apis import BrokerApis
 from tidegate.backend.net.broker.publication import Publication
