@@ -9,7 +9,7 @@ import logging
 import random
 import socket
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
@@ -297,8 +297,8 @@ class App:
             self._sockets.drop_own()
             self.listening.set()
             self._file_budget.log_low_limit(self._listeners)
-            tasks.append(loop.create_task(self._run_discovery()))
-            tasks.append(loop.create_task(self._watch_bootstrap()))
+            tasks.append(loop.create_task(self._keep_running("discovery", self.discovery.run)))
+            tasks.append(loop.create_task(self._keep_running("bootstrap servers", self._bootstrap_watch.run)))
             tasks.append(loop.create_task(self._watch_files()))
             tasks.append(loop.create_task(self._watch_brokers()))
             watching = loop.create_task(self._watch_readiness())
@@ -463,16 +463,10 @@ class App:
 
     # While the sidecar runs
 
-    async def _run_discovery(self) -> None:
+    async def _keep_running(self, where: str, run: Callable[[], Awaitable[None]]) -> None:
         while True:
-            with self._catch_unexpected("discovery"):
-                await self.discovery.run()
-            await asyncio.sleep(RETRY_S)
-
-    async def _watch_bootstrap(self) -> None:
-        while True:
-            with self._catch_unexpected("bootstrap servers"):
-                await self._bootstrap_watch.run()
+            with self._catch_unexpected(where):
+                await run()
             await asyncio.sleep(RETRY_S)
 
     def _needs_cluster(self) -> bool:
