@@ -201,9 +201,9 @@ class _Creation:
             configs = effective_configs(own, self._image.configs, NO_COUNT, self._context.static_configs)
             self._reported[key] = [
                 {
-                    "name": config.key.name,
+                    "name": config.name,
                     # Kafka returns the value as requested, such as " TRUE ". Only DescribeConfigs normalizes it.
-                    "value": own.get(config.key.name, config.value),
+                    "value": own.get(config.name, config.value),
                     "read_only": False,
                     "config_source": config.source.value,
                     "is_sensitive": False,
