@@ -47,7 +47,9 @@ def zero_means_applied(world):
     """
     plan = world.plan
     is_degraded = plan.bypasses and plan.hidden != "nothing"
-    is_unseen = is_degraded and (plan.hidden == "offsets" or plan.fault in ("all are late", "all lag"))
+    # A broker that is still creating the logs of an earlier topic publishes no later record.
+    are_all_behind = plan.fault in ("all are late", "all lag") or (plan.fault == "all create logs" and plan.is_early)
+    is_unseen = is_degraded and (plan.hidden == "offsets" or are_all_behind)
     if world.doubt is not None or not plan.is_strict or is_unseen:
         return
     lacking = world.unpublished if plan.barrier == "visible" or is_degraded else world.unapplied

@@ -120,6 +120,12 @@ def test_without_a_head_it_waits_at_most_a_second_for_one_more_record(has_noops)
     assert world.waited_s < (0.7 if has_noops else 1.2)
 
 
+@pytest.mark.slow
+def test_without_a_head_a_direct_write_that_no_broker_shows_only_gets_the_warning():
+    world = run(Plan(bypasses=True, hidden="quorum", fault="all create logs", is_early=True))
+    assert (world.doubt, world.unpublished, "waits only until" in world.unused) == (None, {1, 2, 3}, True)
+
+
 OVERLOOKED = {
     "a held write": Plan(leaves_after_s=1, fault="one is late"),
     "a held write without a head": Plan(leaves_after_s=1, hidden="head", fault="one is late"),
