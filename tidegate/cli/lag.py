@@ -32,9 +32,9 @@ from tidegate.sidecar.survey import (
     NoHead,
     Survey,
     delays_and_verdict,
+    offer_and_verdict,
     overdue_line,
     surveying_cluster,
-    verdict_of,
 )
 
 INTERVAL_S: Final = 1.0
@@ -99,7 +99,8 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
         else:
             create_console().print(_page(survey))
             if survey.answered:
-                click.echo("\n".join(["", *await verdict_of(client, survey, DEFAULT_WAIT_MS)]))
+                _, verdict = await offer_and_verdict(client, survey, DEFAULT_WAIT_MS)
+                click.echo("\n".join(["", *verdict]))
     if not survey.answered:
         click.echo("tidegate lag: no broker responds at its advertised address", err=True)
         return UNREACHABLE
