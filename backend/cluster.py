@@ -38,7 +38,8 @@ from tidegate.backend.raft.settings import QuorumSettings
 from tidegate.backend.raft.storage import ReplicaStorage
 from tidegate.backend.storage.data_dir import check_data_dir, check_majority, node_directory
 from tidegate.backend.storage.files import FileStorage
-from tidegate.backend.storage.memory import MemoryStorage
+from tidegate.backend.storage.memory_disk import MemoryDisk
+from tidegate.backend.storage.storage import DiskStorage
 from tidegate.codec.tagless_clients import TaglessClients
 
 log = logging.getLogger("tidegate.app")
@@ -290,7 +291,7 @@ class Backend:
     def _storage(self, node_id: int, voters: tuple[int, ...]) -> Callable[[], ReplicaStorage]:
         settings = self.settings
         if settings.data_dir is None:
-            return lambda: MemoryStorage(voters=voters)
+            return lambda: DiskStorage(MemoryDisk(), voters=voters)
         directory = node_directory(settings.data_dir, node_id)
         return lambda: FileStorage(directory, cluster_id=settings.cluster_id, node_id=node_id, voters=voters)
 

@@ -11,7 +11,7 @@ the next start, the segments are read with `scan`. `recovery` then uses the `rec
 a crash has interrupted from damage.
 
     the other files      snapshots, quorum_state, leader_epochs, meta_properties
-    real or simulated    files; memory, memory_disk
+    real or in memory    files, memory_disk
     a whole cluster      data_dir, history, restore
     faults               errors
 """

@@ -2,9 +2,9 @@
 system.
 
 `Disk` separates the file formats from the operating system. `FileDisk` is a real directory, and
-`backend.storage.memory_disk` has a directory in memory that can simulate a power loss. Both give only the weakest
-guarantee of POSIX. A file's bytes are durable once the file is synced. Creating, renaming or removing a file is durable
-once the directory is synced.
+`backend.storage.memory_disk` has a directory in memory. A `Disk` gives only the weakest guarantee of POSIX. A file's
+bytes are durable once the file is synced. Creating, renaming or removing a file is durable once the directory is
+synced.
 
 This module knows no file format. An error from the operating system becomes `DiskFailed`, which includes the path.
 """

@@ -91,10 +91,7 @@ class RecoveryPoint:
             self._write_both(offset)
 
     def sync(self) -> None:
-        """Sync the file, so that the stored offset is durable.
-
-        On a `MemoryDisk` this also frees memory, because that disk records every write until the next sync.
-        """
+        """Sync the file, so that the stored offset is durable."""
         self._file.sync()
 
     def close(self) -> None:

@@ -18,10 +18,10 @@ from tidegate.backend.storage.disk import FileDisk, read_file, replace_file
 from tidegate.backend.storage.errors import CorruptFile, DiskFailed, WrongDirectory
 from tidegate.backend.storage.files import LOG_FOLDER
 from tidegate.backend.storage.history import read_history
-from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.backend.storage.memory_disk import POSITION_MAX, MemoryDisk
 from tidegate.backend.storage.meta_properties import claim, load_meta_properties
 from tidegate.backend.storage.quorum_state import write_election_state
+from tidegate.backend.storage.storage import DiskStorage
 
 EPOCHS_SKIPPED: Final = 1000
 """The number that a restore adds to the epoch.
@@ -50,7 +50,7 @@ def restore(
                 raise WrongDirectory(f"{target} exists already. Move it away, or set another data_dir.")
         latest = _latest_copy(source, cluster_id)
         _check_single_backup(source, data_dir)
-        disk = latest.storage.disk
+        disk = latest.disk
         epoch = latest.storage.read_election_state().leader_epoch + EPOCHS_SKIPPED
         write_election_state(disk, ElectionState(leader_epoch=epoch), sorted(voters))
         # The directories are renamed last, so that no node starts from a partial log, or next to a node with an empty
@@ -81,7 +81,8 @@ class _Copy:
         if owner.cluster_id != cluster_id:
             raise WrongDirectory(f"{directory} belongs to cluster {owner.cluster_id}, but cluster_id is {cluster_id}.")
         self.directory = directory
-        self.storage = MemoryStorage(_in_memory(directory / LOG_FOLDER))
+        self.disk = _in_memory(directory / LOG_FOLDER)
+        self.storage = DiskStorage(self.disk)
         self.history = read_history(self.storage)
 
     @property

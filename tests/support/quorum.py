@@ -4,13 +4,13 @@ import asyncio
 from types import TracebackType
 from typing import Final, Self
 
+from tests.support.crashing_disk import CrashingStorage
 from tests.support.waiting import PATIENCE_S
 from tidegate.backend.net.controller.peers import Network
 from tidegate.backend.net.controller.replica_host import ReplicaHost
 from tidegate.backend.net.quorum.driver import Driver
 from tidegate.backend.net.quorum.metadata_log import MetadataLog
 from tidegate.backend.raft.settings import QuorumSettings
-from tidegate.backend.storage.memory import MemoryStorage
 
 VOTER: Final = 3001
 SEGMENT_BYTES: Final = 1000
@@ -65,5 +65,5 @@ class SoloQuorum:
     def _failed(self, what: str, error: BaseException) -> None:
         self._failures.append(error)
 
-    def _storage(self) -> MemoryStorage:
-        return MemoryStorage(segment_bytes=self._segment_bytes)
+    def _storage(self) -> CrashingStorage:
+        return CrashingStorage(segment_bytes=self._segment_bytes)

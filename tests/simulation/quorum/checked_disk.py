@@ -10,10 +10,9 @@ from typing import Final
 
 from tests.simulation.quorum.disk import Disk, Files, Loss
 from tests.simulation.trace import Violation
+from tests.support.crashing_disk import CrashingDisk, CrashingStorage
 from tidegate.backend.raft.batches import EpochEntry, LogBatch, SnapshotId
 from tidegate.backend.raft.effects import ElectionState
-from tidegate.backend.storage.memory import MemoryStorage
-from tidegate.backend.storage.memory_disk import MemoryDisk
 
 ALL_BYTES: Final = 1 << 40
 
@@ -28,7 +27,7 @@ class CheckedDisk(Disk):
         super().__init__(segment_batches)
         self._voters = voters
         self._segment_bytes = segment_batches * 120
-        self._storage = self._open(MemoryDisk())
+        self._storage = self._open(CrashingDisk())
 
     @property
     def log_start_offset(self) -> int:
@@ -147,8 +146,8 @@ class CheckedDisk(Disk):
         self._unsynced.clear()
         return Loss(before.end - self.live.end, is_torn, pages)
 
-    def _open(self, disk: MemoryDisk) -> MemoryStorage:
-        return MemoryStorage(disk, voters=self._voters, segment_bytes=self._segment_bytes)
+    def _open(self, disk: CrashingDisk) -> CrashingStorage:
+        return CrashingStorage(disk, voters=self._voters, segment_bytes=self._segment_bytes)
 
     def _compare(self, before: Files) -> None:
         """Check that all durable data was recovered, unless it had been deleted."""
@@ -164,7 +163,7 @@ class CheckedDisk(Disk):
                 raise Violation("synced_data_survives_a_crash", f"a synced batch is lost: {batch}")
 
 
-def _lose_pages(disk: MemoryDisk, name: str, unsynced: int, random: Random) -> int:
+def _lose_pages(disk: CrashingDisk, name: str, unsynced: int, random: Random) -> int:
     """Lose some pages of the last `unsynced` bytes of a file, but not the last page; returns how many.
 
     Where a page is lost, the file has zeros.

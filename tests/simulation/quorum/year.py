@@ -16,6 +16,7 @@ from random import Random
 from typing import Any, Final, cast
 
 from tests.simulation.trace import Violation
+from tests.support.crashing_disk import CrashingStorage
 from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import NoOpRecord
 from tidegate.backend.net.quorum.log_batches import encode_records, snapshot_pieces
@@ -27,7 +28,6 @@ from tidegate.backend.raft.interfaces import Snapshot
 from tidegate.backend.raft.replica import Replica
 from tidegate.backend.raft.settings import QuorumSettings
 from tidegate.backend.storage.log import SEGMENT_BYTES
-from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.codec.log.batches import encode_batch
 from tidegate.codec.log.records import LogRecord
 
@@ -58,7 +58,7 @@ class Voter:
     """One node: its storage survives a restart."""
 
     node_id: int
-    storage: MemoryStorage
+    storage: CrashingStorage
     replica: Replica
     image: Image
     snapshots: SnapshotGenerator
@@ -82,7 +82,7 @@ class IdleCluster:
         self._voters: dict[int, Voter] = {}
         self.most_records = self.most_bytes = 0
         for node_id in VOTERS:
-            self._start(node_id, MemoryStorage(voters=VOTERS, segment_bytes=SEGMENT_BYTES))
+            self._start(node_id, CrashingStorage(voters=VOTERS, segment_bytes=SEGMENT_BYTES))
 
     async def run(self, days: int) -> None:
         """Let days pass, with a restart every few days.
@@ -135,7 +135,7 @@ class IdleCluster:
                 "starts_stay_short", f"after {self.noops} NoOps: {self.most_records} records, {self.most_bytes} bytes"
             )
 
-    def _start(self, node_id: int, storage: MemoryStorage) -> None:
+    def _start(self, node_id: int, storage: CrashingStorage) -> None:
         """Start a node from what is in its storage. Requests to its old process fail, those from there are dropped."""
         for (receiver, _), (sender, correlation_id) in self._asked.items():
             if receiver == node_id:

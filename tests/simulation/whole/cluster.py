@@ -11,6 +11,7 @@ from unittest.mock import patch
 
 from tests.simulation.whole.logins import PASSWORDS
 from tests.support import memory_backend
+from tests.support.crashing_disk import CrashingDisk, CrashingStorage
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import produced
 from tidegate.backend.cluster import Backend
@@ -21,8 +22,6 @@ from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.backend.metadata.writes.dispatch import WRITES
 from tidegate.backend.net.broker.apis import BrokerApis
 from tidegate.backend.net.listener.security import Security
-from tidegate.backend.storage.memory import MemoryStorage
-from tidegate.backend.storage.memory_disk import MemoryDisk
 from tidegate.codec import decode_request, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -424,10 +423,10 @@ def produce_response(request_header, error_code=ErrorCode.NONE):
 
 def _with_empty_disks(settings):
     """Returns a backend whose nodes keep their data through restarts."""
-    disks = defaultdict(MemoryDisk)
+    disks = defaultdict(CrashingDisk)
 
     def lasting_storage(_backend, node_id, voters):
-        return lambda: MemoryStorage(disks[node_id], voters=voters)
+        return lambda: CrashingStorage(disks[node_id], voters=voters)
 
     with patch.object(Backend, "_storage", lasting_storage):
         return Backend(settings)

@@ -24,7 +24,7 @@ from tidegate.backend.cluster import Backend, StartError
 from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.metadata.image.records import NoOpRecord, TopicRecord
 from tidegate.backend.settings_from_config import settings_of
-from tidegate.backend.storage.memory import MemoryStorage
+from tidegate.backend.storage.storage import DiskStorage
 from tidegate.config.load import load_backend, parse_backend
 
 EXAMPLE: Final = Path(__file__).parents[3] / "config" / "examples" / "backend.yaml"
@@ -220,11 +220,11 @@ async def test_sighup_does_not_stop_the_process(caplog):
 
 
 def test_failed_node_exits_with_1(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    def fail(storage: MemoryStorage) -> None:
+    def fail(storage: DiskStorage) -> None:
         raise OSError(28, "No space left on device")
 
     def fill_disk(line: str) -> None:
-        monkeypatch.setattr(MemoryStorage, "sync", fail)
+        monkeypatch.setattr(DiskStorage, "sync", fail)
 
     config = parse_backend(config_text(free_port(), free_port(), noop_interval_ms="1"), "f", {})
     assert asyncio.run(app.serve(config, fill_disk)) == 1

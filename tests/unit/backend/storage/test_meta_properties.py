@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.crashing_disk import CrashingDisk
 from tidegate.backend.storage.errors import CorruptFile, WrongDirectory
-from tidegate.backend.storage.memory_disk import MemoryDisk
 from tidegate.backend.storage.meta_properties import (
     FILE_NAME,
     MetaProperties,
@@ -24,8 +24,8 @@ KAFKA = (
 )
 
 
-def holding(content: bytes) -> MemoryDisk:
-    disk = MemoryDisk("data")
+def holding(content: bytes) -> CrashingDisk:
+    disk = CrashingDisk("data")
     disk.open(FILE_NAME, create=True).write(0, content)
     return disk
 
@@ -52,7 +52,7 @@ def test_the_syntax_of_java_is_read() -> None:
 
 @given(st.text(st.characters(exclude_categories=["Cs"]), min_size=1))
 def test_any_cluster_id_comes_back(cluster_id: str) -> None:
-    disk = MemoryDisk()
+    disk = CrashingDisk()
     properties = MetaProperties(cluster_id=cluster_id, node_id=3, directory_id=random_directory_id())
     save_meta_properties(disk, properties)
     assert load_meta_properties(disk) == properties
@@ -76,14 +76,14 @@ def test_what_nobody_wrote_is_named(content: bytes, complaint: str) -> None:
 
 
 def test_a_new_directory_is_claimed_once() -> None:
-    disk = MemoryDisk()
+    disk = CrashingDisk()
     first = claim(disk, cluster_id="c", node_id=1, is_new=True)
     disk.crash()
     assert claim(disk, cluster_id="c", node_id=1, is_new=False) == first
 
 
 def test_another_cluster_or_node_is_refused() -> None:
-    disk = MemoryDisk("data")
+    disk = CrashingDisk("data")
     claim(disk, cluster_id="c", node_id=1, is_new=True)
     for cluster_id, node_id in (("d", 1), ("c", 2)):
         with pytest.raises(WrongDirectory) as caught:
@@ -96,7 +96,7 @@ def test_another_cluster_or_node_is_refused() -> None:
 
 def test_a_log_without_an_owner_is_refused() -> None:
     with pytest.raises(WrongDirectory, match="is missing, though the directory has a log"):
-        claim(MemoryDisk(), cluster_id="c", node_id=1, is_new=False)
+        claim(CrashingDisk(), cluster_id="c", node_id=1, is_new=False)
 
 
 def test_directory_ids_are_as_kafka_wants_them() -> None:

@@ -12,11 +12,10 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from tests.support.crashing_disk import CrashingStorage, PowerLost
 from tests.unit.backend.storage.batches import batch, content, snapshot
 from tidegate.backend.raft.batches import EpochEntry, LogBatch, SnapshotId
 from tidegate.backend.raft.effects import ElectionState
-from tidegate.backend.storage.memory import MemoryStorage
-from tidegate.backend.storage.memory_disk import PowerLost
 
 SEGMENT_BYTES = 300
 fuses = st.none() | st.integers(0, 25)
@@ -27,7 +26,7 @@ class StorageMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.storage = MemoryStorage(segment_bytes=SEGMENT_BYTES)
+        self.storage = CrashingStorage(segment_bytes=SEGMENT_BYTES)
         self.start = 0
         self.log: list[LogBatch] = []
         self.synced = 0

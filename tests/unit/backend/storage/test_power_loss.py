@@ -7,11 +7,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests.support.crashing_disk import DIRECTORY, CrashingDisk, CrashingStorage, Keep, PowerLost
 from tests.unit.backend.storage.batches import batch, content, run, snapshot
 from tidegate.backend.raft.batches import SnapshotId
 from tidegate.backend.raft.effects import ElectionState
-from tidegate.backend.storage.memory import MemoryStorage
-from tidegate.backend.storage.memory_disk import DIRECTORY, Keep, MemoryDisk, PowerLost
 
 SEGMENT_BYTES = 3 * len(batch(0).encoded)
 LOG = [*run(0, 4), *run(4, 11, 2)]
@@ -26,16 +25,16 @@ SURVIVALS: list[Keep] = [
 ]
 
 
-def synced() -> MemoryStorage:
+def synced() -> CrashingStorage:
     """Four segments in two epochs, all synced."""
-    storage = MemoryStorage(segment_bytes=SEGMENT_BYTES)
+    storage = CrashingStorage(segment_bytes=SEGMENT_BYTES)
     storage.write_election_state(ElectionState(leader_epoch=5))
     storage.append(LOG)
     storage.sync()
     return storage
 
 
-def kills(order: Callable[[MemoryStorage], None]) -> Iterator[MemoryStorage]:
+def kills(order: Callable[[CrashingStorage], None]) -> Iterator[CrashingStorage]:
     """What is found when the process is killed at such a point, and the machine goes on."""
     for fuse in range(1000):
         storage = synced()
@@ -44,12 +43,12 @@ def kills(order: Callable[[MemoryStorage], None]) -> Iterator[MemoryStorage]:
             order(storage)
         except PowerLost:
             storage.disk.fuse = None
-            yield MemoryStorage(storage.disk, segment_bytes=SEGMENT_BYTES)
+            yield CrashingStorage(storage.disk, segment_bytes=SEGMENT_BYTES)
         else:
             break
 
 
-def losses(order: Callable[[MemoryStorage], None]) -> Iterator[MemoryStorage]:
+def losses(order: Callable[[CrashingStorage], None]) -> Iterator[CrashingStorage]:
     """What is found after a restart, for each point at which power may fail while an order is carried out."""
     for keep in SURVIVALS:
         for fuse in range(1000):
@@ -64,8 +63,8 @@ def losses(order: Callable[[MemoryStorage], None]) -> Iterator[MemoryStorage]:
                 break
 
 
-def replacing(snapshot_id: SnapshotId) -> Callable[[MemoryStorage], None]:
-    def order(storage: MemoryStorage) -> None:
+def replacing(snapshot_id: SnapshotId) -> Callable[[CrashingStorage], None]:
+    def order(storage: CrashingStorage) -> None:
         storage.write_snapshot_chunk(snapshot_id, 0, b"".join(snapshot(snapshot_id)))
         storage.install_snapshot(snapshot_id)
 
@@ -119,7 +118,7 @@ def test_a_snapshot_is_installed_or_the_log_is_as_before(snapshot_id: SnapshotId
 def test_a_snapshot_of_our_own_is_there_before_the_log_is_shortened() -> None:
     snapshot_id = SnapshotId(end_offset=7, epoch=2)
 
-    def order(storage: MemoryStorage) -> None:
+    def order(storage: CrashingStorage) -> None:
         storage.write_snapshot(snapshot_id, snapshot(snapshot_id))
         storage.delete_before_snapshot(snapshot_id)
 
@@ -147,7 +146,7 @@ def test_a_vote_is_the_old_or_the_new() -> None:
     ],
     ids=["append", "truncate", "vote", "install", "install ahead"],
 )
-def test_what_is_found_after_a_kill_is_durable(order: Callable[[MemoryStorage], None]) -> None:
+def test_what_is_found_after_a_kill_is_durable(order: Callable[[CrashingStorage], None]) -> None:
     for found in kills(order):
         before = content(found), found.read_election_state(), found.latest_snapshot, found.epochs
         again = found.crash()
@@ -157,13 +156,13 @@ def test_what_is_found_after_a_kill_is_durable(order: Callable[[MemoryStorage], 
 def test_a_first_start_may_fail_anywhere() -> None:
     for keep in SURVIVALS:
         for fuse in range(100):
-            disk = MemoryDisk()
+            disk = CrashingDisk()
             disk.fuse = fuse
             try:
-                MemoryStorage(disk)
+                CrashingStorage(disk)
             except PowerLost:
                 disk.crash(keep)
-                assert content(MemoryStorage(disk)) == []
+                assert content(CrashingStorage(disk)) == []
             else:
                 assert fuse > 3
                 break

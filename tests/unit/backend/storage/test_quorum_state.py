@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from tests.support.crashing_disk import CrashingDisk
 from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.storage.errors import CorruptFile
-from tidegate.backend.storage.memory_disk import MemoryDisk
 from tidegate.backend.storage.quorum_state import FILE_NAME, read_election_state, write_election_state
 
 KAFKA_V0 = (
@@ -16,14 +16,14 @@ KAFKA_V0 = (
 KAFKA_V1 = b'{"leaderId":-1,"leaderEpoch":9,"votedId":3,"votedDirectoryId":"MrR-epGN8ZN5s5BBwydPsw","data_version":1}'
 
 
-def holding(content: bytes) -> MemoryDisk:
-    disk = MemoryDisk()
+def holding(content: bytes) -> CrashingDisk:
+    disk = CrashingDisk()
     disk.open(FILE_NAME, create=True).write(0, content)
     return disk
 
 
 def test_it_comes_back() -> None:
-    disk = MemoryDisk()
+    disk = CrashingDisk()
     assert read_election_state(disk) is None
     for election in (
         ElectionState(leader_epoch=0),
@@ -37,7 +37,7 @@ def test_it_comes_back() -> None:
 
 
 def test_kafka_finds_its_own_fields_in_its_own_order() -> None:
-    disk = MemoryDisk()
+    disk = CrashingDisk()
     write_election_state(disk, ElectionState(leader_epoch=6, leader_id=2), (1, 2, 3))
     content = disk.open(FILE_NAME).read(0, 1000)
     assert content.startswith(KAFKA_V0[:-1] + b',"crc32c":"')
@@ -80,7 +80,7 @@ def test_what_nobody_wrote_is_named(content: bytes, complaint: str) -> None:
 
 
 def test_a_digit_that_flips_is_seen() -> None:
-    disk = MemoryDisk()
+    disk = CrashingDisk()
     write_election_state(disk, ElectionState(leader_epoch=6, leader_id=2), (1, 2, 3))
     content = disk.open(FILE_NAME).read(0, 1000)
     assert json.loads(content)["leaderEpoch"] == 6

@@ -7,12 +7,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.crashing_disk import CrashingDisk, CrashingStorage
 from tests.unit.backend.storage.batches import EVERYTHING, batch, content, run, snapshot
 from tidegate.backend.raft.batches import SnapshotId
 from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.storage.errors import CorruptFile, CorruptLog, CorruptSnapshot
-from tidegate.backend.storage.memory import MemoryStorage
-from tidegate.backend.storage.memory_disk import MemoryDisk
 
 BATCH_BYTES = len(batch(0).encoded)
 SEGMENT_BYTES = 4 * BATCH_BYTES
@@ -22,14 +21,14 @@ FIRST, SECOND, LAST = "00000000000000000000.log", "00000000000000000004.log", "0
 
 
 @pytest.fixture
-def disk() -> MemoryDisk:
+def disk() -> CrashingDisk:
     """See `sound_directory`."""
     return sound_directory()
 
 
-def sound_directory() -> MemoryDisk:
+def sound_directory() -> CrashingDisk:
     """A log of three segments, all synced, and a snapshot."""
-    storage = reopen(MemoryDisk())
+    storage = reopen(CrashingDisk())
     storage.write_election_state(ELECTION)
     storage.append([*run(0, 2), *run(2, 5, 3), *run(5, 7, 4), *run(7, 10, 6), *run(10, 11, 8)])
     storage.sync()
@@ -38,39 +37,39 @@ def sound_directory() -> MemoryDisk:
     return storage.disk
 
 
-def reopen(disk: MemoryDisk) -> MemoryStorage:
-    return MemoryStorage(disk, voters=(1, 2, 3), segment_bytes=SEGMENT_BYTES)
+def reopen(disk: CrashingDisk) -> CrashingStorage:
+    return CrashingStorage(disk, voters=(1, 2, 3), segment_bytes=SEGMENT_BYTES)
 
 
 def everything_survives(_name: str, unsynced: int) -> int:
     return unsynced
 
 
-def damage(disk: MemoryDisk, name: str, position: int, change: Callable[[int], int]) -> None:
+def damage(disk: CrashingDisk, name: str, position: int, change: Callable[[int], int]) -> None:
     file = disk.open(name)
     file.write(position, bytes([change(file.read(position, 1)[0])]))
     file.sync()
 
 
-def cut(disk: MemoryDisk, name: str, size: int) -> None:
+def cut(disk: CrashingDisk, name: str, size: int) -> None:
     file = disk.open(name)
     file.truncate(size)
     file.sync()
 
 
-def put(disk: MemoryDisk, name: str, data: bytes) -> None:
+def put(disk: CrashingDisk, name: str, data: bytes) -> None:
     file = disk.open(name)
     file.write(file.size, data)
     file.sync()
 
 
-def test_the_directory_is_sound(disk: MemoryDisk) -> None:
+def test_the_directory_is_sound(disk: CrashingDisk) -> None:
     storage = reopen(disk)
     assert storage.log_end_offset == 11
     assert {FIRST, SECOND, LAST} <= set(disk.names())
 
 
-def test_any_flipped_bit_of_the_log_is_found_where_it_is(disk: MemoryDisk) -> None:
+def test_any_flipped_bit_of_the_log_is_found_where_it_is(disk: CrashingDisk) -> None:
     for name in (FIRST, SECOND, LAST):
         for position in range(disk.open(name).size):
             damage(disk, name, position, lambda byte, bit=1 << position % 8: byte ^ bit)  # type: ignore[misc]  # mypy infers no lambda with a default
@@ -91,7 +90,7 @@ def test_any_flipped_bit_of_the_log_is_found_where_it_is(disk: MemoryDisk) -> No
         ("leader-epoch-checkpoint", CorruptLog),
     ],
 )
-def test_any_flipped_bit_of_the_other_files_is_found(disk: MemoryDisk, name: str, error: type[CorruptFile]) -> None:
+def test_any_flipped_bit_of_the_other_files_is_found(disk: CrashingDisk, name: str, error: type[CorruptFile]) -> None:
     for position in range(disk.open(name).size):
         for bit in (1, 1 << position % 8, 32):
             damage(disk, name, position, lambda byte, bit=bit: byte ^ bit)  # type: ignore[misc]  # mypy infers no lambda with a default
@@ -125,7 +124,7 @@ def test_whatever_happens_to_a_file_its_old_content_is_served_or_none(data: st.D
     assert storage.latest_snapshot == SNAPSHOT
 
 
-def test_one_slot_of_the_recovery_point_is_enough_and_none_is_damage(disk: MemoryDisk) -> None:
+def test_one_slot_of_the_recovery_point_is_enough_and_none_is_damage(disk: CrashingDisk) -> None:
     damage(disk, "recovery-point", 7, lambda byte: byte ^ 1)
     assert reopen(disk).log_end_offset == 11
     for position in (7, 512):
@@ -134,7 +133,7 @@ def test_one_slot_of_the_recovery_point_is_enough_and_none_is_damage(disk: Memor
         reopen(disk)
 
 
-def test_the_error_says_what_to_do(disk: MemoryDisk) -> None:
+def test_the_error_says_what_to_do(disk: CrashingDisk) -> None:
     damage(disk, SECOND, 100, lambda byte: byte ^ 1)
     with pytest.raises(CorruptLog) as caught:
         reopen(disk)
@@ -143,7 +142,7 @@ def test_the_error_says_what_to_do(disk: MemoryDisk) -> None:
 
 
 def test_a_tail_cut_at_any_byte_recovers_to_the_last_whole_batch(
-    disk: MemoryDisk, caplog: pytest.LogCaptureFixture
+    disk: CrashingDisk, caplog: pytest.LogCaptureFixture
 ) -> None:
     storage = reopen(disk)
     storage.append([batch(11, 8)])
@@ -184,7 +183,7 @@ def test_a_tail_cut_at_any_byte_recovers_to_the_last_whole_batch(
         "a lost page that ends within a header",
     ],
 )
-def test_torn_writes_of_all_kinds_are_cut(disk: MemoryDisk, tail: bytes) -> None:
+def test_torn_writes_of_all_kinds_are_cut(disk: CrashingDisk, tail: bytes) -> None:
     put(disk, LAST, tail)
     storage = reopen(disk)
     assert storage.log_end_offset == 11
@@ -194,14 +193,14 @@ def test_torn_writes_of_all_kinds_are_cut(disk: MemoryDisk, tail: bytes) -> None
     assert storage.crash().log_end_offset == 12
 
 
-def test_a_log_without_recorded_epochs_is_damage(disk: MemoryDisk) -> None:
+def test_a_log_without_recorded_epochs_is_damage(disk: CrashingDisk) -> None:
     cut(disk, "leader-epoch-checkpoint", 0)
     put(disk, "leader-epoch-checkpoint", b"0\n0\n")
     with pytest.raises(CorruptLog, match="partition_leader_epoch: 1 where none is recorded"):
         reopen(disk)
 
 
-def test_what_was_synced_cannot_be_torn(disk: MemoryDisk) -> None:
+def test_what_was_synced_cannot_be_torn(disk: CrashingDisk) -> None:
     for size in range(3 * BATCH_BYTES - 1, -1, -1):
         cut(disk, LAST, size)
         with pytest.raises(CorruptLog, match=r"all below (offset )?11 was synced") as caught:
@@ -220,46 +219,46 @@ def test_what_was_synced_cannot_be_torn(disk: MemoryDisk) -> None:
         (["quorum-state"], "missing, though there are records of epoch 8"),
     ],
 )
-def test_a_missing_file_is_damage(disk: MemoryDisk, names: list[str], complaint: str) -> None:
+def test_a_missing_file_is_damage(disk: CrashingDisk, names: list[str], complaint: str) -> None:
     for name in names:
         disk.remove(name)
     with pytest.raises(CorruptLog, match=complaint):
         reopen(disk)
 
 
-def test_segments_that_the_snapshot_covers_may_be_missing(disk: MemoryDisk) -> None:
+def test_segments_that_the_snapshot_covers_may_be_missing(disk: CrashingDisk) -> None:
     disk.remove(FIRST)
     assert (storage := reopen(disk)).log_start_offset == 4
     assert content(storage)[0].base_offset == 4
 
 
-def test_segments_that_overlap_are_damage(disk: MemoryDisk) -> None:
+def test_segments_that_overlap_are_damage(disk: CrashingDisk) -> None:
     disk.rename(SECOND, "00000000000000000003.log")
     with pytest.raises(CorruptLog, match="begins at offset 3; the segment before it ends at 4"):
         reopen(disk)
 
 
-def test_a_segment_of_older_epochs_behind_one_of_newer_is_damage(disk: MemoryDisk) -> None:
+def test_a_segment_of_older_epochs_behind_one_of_newer_is_damage(disk: CrashingDisk) -> None:
     cut(disk, SECOND, 0)
     put(disk, SECOND, b"".join(b.encoded for b in run(4, 8, 2)))
     with pytest.raises(CorruptLog, match=rf"{SECOND} is damaged at byte 0: batch.partition_leader_epoch: 2 where 3"):
         reopen(disk)
 
 
-def test_a_quorum_state_of_the_past_is_damage(disk: MemoryDisk) -> None:
+def test_a_quorum_state_of_the_past_is_damage(disk: CrashingDisk) -> None:
     storage = reopen(disk)
     storage.write_election_state(ElectionState(leader_epoch=7))
     with pytest.raises(CorruptLog, match="its epoch is 7, though there are records of epoch 8"):
         reopen(disk)
 
 
-def test_a_snapshot_of_an_older_epoch_than_the_log_is_damage(disk: MemoryDisk) -> None:
+def test_a_snapshot_of_an_older_epoch_than_the_log_is_damage(disk: CrashingDisk) -> None:
     disk.rename("00000000000000000005-0000000003.checkpoint", "00000000000000000010-0000000003.checkpoint")
     with pytest.raises(CorruptLog, match="leader epoch 6 before offset 10, where the snapshot has 3"):
         reopen(disk)
 
 
-def test_a_snapshot_without_header_footer_or_end_is_none(disk: MemoryDisk) -> None:
+def test_a_snapshot_without_header_footer_or_end_is_none(disk: CrashingDisk) -> None:
     storage = reopen(disk)
     snapshot_id = SnapshotId(end_offset=6, epoch=4)
     header, records, footer = snapshot(snapshot_id)
@@ -273,7 +272,7 @@ def test_a_snapshot_without_header_footer_or_end_is_none(disk: MemoryDisk) -> No
     assert storage.latest_snapshot == snapshot_id
 
 
-def test_what_breaks_while_it_runs_is_not_served(disk: MemoryDisk) -> None:
+def test_what_breaks_while_it_runs_is_not_served(disk: CrashingDisk) -> None:
     storage = reopen(disk)
     damage(disk, LAST, BATCH_BYTES + 70, lambda byte: byte ^ 1)
     with pytest.raises(CorruptLog, match=rf"{LAST} is damaged at byte {BATCH_BYTES + 17}: batch.crc"):

@@ -1,17 +1,17 @@
 """The recovery point: never too high, and low only by what a loss of power takes."""
 
-from tidegate.backend.storage.memory_disk import MemoryDisk
+from tests.support.crashing_disk import CrashingDisk
 from tidegate.backend.storage.recovery_point import RecoveryPoint
 
 
-def lost_at(disk: MemoryDisk, kept: int) -> RecoveryPoint:
+def lost_at(disk: CrashingDisk, kept: int) -> RecoveryPoint:
     """After a loss of power that leaves so many unsynced bytes."""
     disk.crash(lambda _name, unsynced: min(kept, unsynced))
     return RecoveryPoint(disk)
 
 
 def test_it_rises_in_memory_at_once_and_is_found_by_the_next_process() -> None:
-    disk = MemoryDisk()
+    disk = CrashingDisk()
     point = RecoveryPoint(disk)
     for offset in (5, 9, 9, 3, 12):
         point.advance(offset)
@@ -21,7 +21,7 @@ def test_it_rises_in_memory_at_once_and_is_found_by_the_next_process() -> None:
 
 
 def test_a_fall_is_durable() -> None:
-    disk = MemoryDisk()
+    disk = CrashingDisk()
     point = RecoveryPoint(disk)
     point.advance(20)
     point.lower(7)
@@ -32,7 +32,7 @@ def test_a_fall_is_durable() -> None:
 
 def test_a_write_that_is_torn_takes_the_smaller_slot() -> None:
     for torn in range(1, 12):
-        disk = MemoryDisk()
+        disk = CrashingDisk()
         point = RecoveryPoint(disk)
         point.advance(5)
         point.advance(9)

@@ -2,11 +2,11 @@
 
 import pytest
 
+from tests.support.crashing_disk import CrashingStorage
 from tests.unit.backend.storage.batches import EVERYTHING, batch, content, run, snapshot
 from tidegate.backend.raft.batches import EpochEntry, SnapshotId
 from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.raft.storage import ReplicaStorage
-from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.backend.storage.snapshots import snapshot_name
 
 BATCH_BYTES = len(batch(0).encoded)
@@ -14,26 +14,26 @@ ELECTION = ElectionState(leader_epoch=9, leader_id=1, voted_id=1)
 
 
 @pytest.fixture
-def storage() -> MemoryStorage:
+def storage() -> CrashingStorage:
     """Segments of three batches."""
-    storage = MemoryStorage(voters=(1, 2, 3), segment_bytes=3 * BATCH_BYTES)
+    storage = CrashingStorage(voters=(1, 2, 3), segment_bytes=3 * BATCH_BYTES)
     storage.write_election_state(ELECTION)
     return storage
 
 
-def segments(storage: MemoryStorage) -> list[int]:
+def segments(storage: CrashingStorage) -> list[int]:
     return [int(name[:20]) for name in storage.disk.names() if name.endswith(".log")]
 
 
 def test_a_new_storage_is_empty() -> None:
-    storage: ReplicaStorage = MemoryStorage()
+    storage: ReplicaStorage = CrashingStorage()
     assert (storage.log_start_offset, storage.log_end_offset, storage.epochs) == (0, 0, ())
     assert storage.latest_snapshot is None
     assert storage.read_election_state() == ElectionState(leader_epoch=0)
     assert storage.read(0, EVERYTHING, EVERYTHING) == ()
 
 
-def test_batches_come_back_byte_for_byte_over_many_segments(storage: MemoryStorage) -> None:
+def test_batches_come_back_byte_for_byte_over_many_segments(storage: CrashingStorage) -> None:
     batches = [batch(0, 1, records=3), *run(3, 9, 2), batch(9, 4, records=2, value=b"x" * 500), *run(11, 15, 4)]
     storage.append(batches[:4])
     storage.append(batches[4:])
@@ -47,7 +47,7 @@ def test_batches_come_back_byte_for_byte_over_many_segments(storage: MemoryStora
     assert storage.log_end_offset == 15
 
 
-def test_a_read_begins_at_the_batch_that_holds_the_offset_and_ends_whole(storage: MemoryStorage) -> None:
+def test_a_read_begins_at_the_batch_that_holds_the_offset_and_ends_whole(storage: CrashingStorage) -> None:
     storage.append([batch(0, records=4), *run(4, 12)])
     assert [b.base_offset for b in storage.read(2, EVERYTHING, 1)] == [0]
     assert [b.base_offset for b in storage.read(4, 6, EVERYTHING)] == [4, 5]
@@ -58,7 +58,7 @@ def test_a_read_begins_at_the_batch_that_holds_the_offset_and_ends_whole(storage
 
 
 def test_reads_find_their_place_in_a_long_segment() -> None:
-    storage = MemoryStorage()
+    storage = CrashingStorage()
     storage.write_election_state(ELECTION)
     batches = run(0, 2000)
     storage.append(batches)
@@ -67,7 +67,7 @@ def test_reads_find_their_place_in_a_long_segment() -> None:
 
 
 def test_reads_find_their_place_after_a_truncation() -> None:
-    storage = MemoryStorage()
+    storage = CrashingStorage()
     storage.write_election_state(ELECTION)
     storage.append(run(0, 1000))
     storage.truncate(300)
@@ -77,7 +77,7 @@ def test_reads_find_their_place_after_a_truncation() -> None:
         assert storage.read(offset, EVERYTHING, 1) == (longer[offset - 300],)
 
 
-def test_an_epoch_that_lost_its_records_is_forgotten(storage: MemoryStorage) -> None:
+def test_an_epoch_that_lost_its_records_is_forgotten(storage: CrashingStorage) -> None:
     storage.append(run(0, 2, 2))
     storage.sync()
     storage.append(run(2, 3, 5))
@@ -89,7 +89,7 @@ def test_an_epoch_that_lost_its_records_is_forgotten(storage: MemoryStorage) -> 
     assert content(storage.crash()) == run(0, 4, 2)
 
 
-def test_what_does_not_follow_is_not_written(storage: MemoryStorage) -> None:
+def test_what_does_not_follow_is_not_written(storage: CrashingStorage) -> None:
     storage.append(run(0, 2, 3))
     other = batch(2, 3)
     for wrong in (
@@ -107,7 +107,7 @@ def test_what_does_not_follow_is_not_written(storage: MemoryStorage) -> None:
 
 
 @pytest.mark.parametrize("end_offset", range(9))
-def test_truncation_forgets_everything_from_an_offset_on(storage: MemoryStorage, end_offset: int) -> None:
+def test_truncation_forgets_everything_from_an_offset_on(storage: CrashingStorage, end_offset: int) -> None:
     batches = run(0, 2) + run(2, 6, 2) + run(6, 9, 3)
     storage.append(batches)
     storage.sync()
@@ -130,7 +130,7 @@ def test_truncation_forgets_everything_from_an_offset_on(storage: MemoryStorage,
     assert content(storage.crash()) == batches[:end_offset] + more
 
 
-def test_truncation_at_the_end_changes_nothing_and_inside_a_batch_is_refused(storage: MemoryStorage) -> None:
+def test_truncation_at_the_end_changes_nothing_and_inside_a_batch_is_refused(storage: CrashingStorage) -> None:
     storage.append([batch(0, records=2), batch(2)])
     storage.truncate(3)
     for offset in (1, 4):
@@ -139,7 +139,7 @@ def test_truncation_at_the_end_changes_nothing_and_inside_a_batch_is_refused(sto
     assert storage.log_end_offset == 3
 
 
-def test_what_a_snapshot_holds_is_not_truncated(storage: MemoryStorage) -> None:
+def test_what_a_snapshot_holds_is_not_truncated(storage: CrashingStorage) -> None:
     storage.append(run(0, 4))
     snapshot_id = SnapshotId(end_offset=3, epoch=1)
     storage.write_snapshot(snapshot_id, snapshot(snapshot_id))
@@ -149,7 +149,7 @@ def test_what_a_snapshot_holds_is_not_truncated(storage: MemoryStorage) -> None:
     assert content(storage.crash(lambda _name, unsynced: unsynced)) == run(0, 3)
 
 
-def test_only_what_was_synced_survives(storage: MemoryStorage) -> None:
+def test_only_what_was_synced_survives(storage: CrashingStorage) -> None:
     storage.append(run(0, 2))
     storage.sync()
     storage.append(run(2, 3))
@@ -158,7 +158,7 @@ def test_only_what_was_synced_survives(storage: MemoryStorage) -> None:
     assert storage.read_election_state() == ELECTION
 
 
-def test_a_snapshot_of_our_own_lets_old_segments_go(storage: MemoryStorage) -> None:
+def test_a_snapshot_of_our_own_lets_old_segments_go(storage: CrashingStorage) -> None:
     storage.append(run(0, 8, 2))
     storage.sync()
     first, second = SnapshotId(end_offset=2, epoch=2), SnapshotId(end_offset=7, epoch=2)
@@ -181,7 +181,7 @@ def test_a_snapshot_of_our_own_lets_old_segments_go(storage: MemoryStorage) -> N
         storage.delete_before_snapshot(SnapshotId(end_offset=8, epoch=2))
 
 
-def test_snapshot_written_in_several_calls_exists_with_its_footer(storage: MemoryStorage) -> None:
+def test_snapshot_written_in_several_calls_exists_with_its_footer(storage: CrashingStorage) -> None:
     storage.append(run(0, 3))
     snapshot_id = SnapshotId(end_offset=3, epoch=1)
     first, *rest = snapshot(snapshot_id)
@@ -193,7 +193,7 @@ def test_snapshot_written_in_several_calls_exists_with_its_footer(storage: Memor
     assert storage.crash().latest_snapshot == snapshot_id
 
 
-def test_a_fetched_snapshot_replaces_the_log(storage: MemoryStorage) -> None:
+def test_a_fetched_snapshot_replaces_the_log(storage: CrashingStorage) -> None:
     storage.append(run(0, 5, 2))
     storage.sync()
     snapshot_id = SnapshotId(end_offset=100, epoch=4)
@@ -213,7 +213,7 @@ def test_a_fetched_snapshot_replaces_the_log(storage: MemoryStorage) -> None:
     assert content(storage.crash()) == run(100, 103, 4)
 
 
-def test_a_snapshot_of_our_own_leaves_one_that_is_being_fetched_alone(storage: MemoryStorage) -> None:
+def test_a_snapshot_of_our_own_leaves_one_that_is_being_fetched_alone(storage: CrashingStorage) -> None:
     storage.append(run(0, 5))
     storage.sync()
     own, fetched = SnapshotId(end_offset=5, epoch=1), SnapshotId(end_offset=100, epoch=1)
@@ -226,7 +226,7 @@ def test_a_snapshot_of_our_own_leaves_one_that_is_being_fetched_alone(storage: M
     assert storage.read_snapshot(fetched, 0, EVERYTHING) == whole
 
 
-def test_a_fetched_snapshot_replaces_older_ones(storage: MemoryStorage) -> None:
+def test_a_fetched_snapshot_replaces_older_ones(storage: CrashingStorage) -> None:
     for end_offset in (10, 20, 30):
         snapshot_id = SnapshotId(end_offset=end_offset, epoch=1)
         storage.write_snapshot_chunk(snapshot_id, 0, b"".join(snapshot(snapshot_id)))
@@ -234,7 +234,7 @@ def test_a_fetched_snapshot_replaces_older_ones(storage: MemoryStorage) -> None:
     assert [name for name in storage.disk.names() if name.endswith(".checkpoint")] == [snapshot_name(snapshot_id)]
 
 
-def test_pieces_of_a_snapshot_must_follow(storage: MemoryStorage) -> None:
+def test_pieces_of_a_snapshot_must_follow(storage: CrashingStorage) -> None:
     one, other = SnapshotId(end_offset=1, epoch=1), SnapshotId(end_offset=2, epoch=1)
     storage.write_snapshot_chunk(one, 0, b"abc")
     for snapshot_id, position in ((one, 2), (one, 4), (other, 3)):
@@ -244,7 +244,7 @@ def test_pieces_of_a_snapshot_must_follow(storage: MemoryStorage) -> None:
         storage.install_snapshot(other)
 
 
-def test_pieces_are_not_kept_over_a_restart(storage: MemoryStorage) -> None:
+def test_pieces_are_not_kept_over_a_restart(storage: CrashingStorage) -> None:
     snapshot_id = SnapshotId(end_offset=1, epoch=1)
     storage.write_snapshot_chunk(snapshot_id, 0, b"abc")
     storage = storage.crash(lambda _name, unsynced: unsynced)

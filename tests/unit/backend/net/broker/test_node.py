@@ -17,7 +17,7 @@ from tidegate.backend.net.broker import node as broker_module
 from tidegate.backend.net.broker.replay import Delay
 from tidegate.backend.net.controller.active_controller import Registration
 from tidegate.backend.net.quorum import snapshots as snapshots_module
-from tidegate.backend.storage.memory import MemoryStorage
+from tidegate.backend.storage.storage import DiskStorage
 from tidegate.codec.api_keys import ApiKey
 
 TIMEOUT_S: Final = 60
@@ -103,7 +103,7 @@ async def test_lagging_broker_pauses_fetch_and_loads_snapshot(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(snapshots_module, "SNAPSHOT_RECORDS", 50)
-    monkeypatch.setattr(backend_cluster, "MemoryStorage", partial(MemoryStorage, segment_bytes=1000))
+    monkeypatch.setattr(backend_cluster, "DiskStorage", partial(DiskStorage, segment_bytes=1000))
     async with Backend(embedded(controllers=1, brokers=2, noop_interval_ms=0)) as cluster:
         await cluster.broker(2).stop()
         for _ in range(100):

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import pytest
 
+from tests.support.crashing_disk import CrashingDisk
 from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import NoOpRecord
 from tidegate.backend.net.quorum import driver as driver_module
@@ -26,7 +27,6 @@ from tidegate.backend.raft.messages import (
 )
 from tidegate.backend.raft.settings import QuorumSettings
 from tidegate.backend.storage.files import FileStorage
-from tidegate.backend.storage.memory_disk import MemoryDisk
 from tidegate.backend.storage.storage import DiskStorage
 from tidegate.codec.error_codes import ErrorCode
 
@@ -40,7 +40,7 @@ class RecordingStorage(DiskStorage):
     def __init__(self, events: list[str]) -> None:
         self.events = events
         self.is_full = False
-        super().__init__(MemoryDisk())
+        super().__init__(CrashingDisk())
 
     def append(self, batches: Any) -> None:
         self.events.append(f"append {len(batches)}")
