@@ -61,6 +61,8 @@ class OldLogs:
         self._unapplied: dict[NodeId, UnappliedDeletions] = {}
         # For each connection, the first held response that will acknowledge each deletion, in the order of responses.
         self._held: dict[ClientConnection, OrderedDict[Deletion, HeldWrite]] = {}
+        # The deletions that are not acknowledged, by topic name. The key None has those with unknown topics.
+        self._unacknowledged: dict[str | None, dict[Deletion, None]] = {}
         self._probing: dict[NodeId, _Probing] = {}
         # When a CreateTopics for each name last arrived or was answered. Any topic may have been created until
         # `_any_created`.
@@ -171,17 +173,10 @@ class OldLogs:
         """Records a CreateTopics response. Call this after the `WriteBarrier` has decided whether to hold it."""
         created = exchange.request.names
         self._note_created(created)
-        names = frozenset(name for _, name in created.exact)
         # Another client's deletion may be held for longer than this response.
-        recreated = [
-            deletion
-            for held in self._held.values()
-            for deletion in held
-            if created.prefixes or not (deletion.topics.is_complete and names.isdisjoint(deletion.topics.names))
-        ]
-        for deletion in recreated:
-            if not deletion.is_acknowledged:
-                self._acknowledge_with_response(exchange, deletion)
+        names = self._unacknowledged if created.prefixes else [None, *(name for _, name in created.exact)]
+        for deletion in dict.fromkeys(each for name in names for each in self._unacknowledged.get(name, ())):
+            self._acknowledge_with_response(exchange, deletion)
 
     def deletion_answered(self, exchange: Exchange, topics: DeletedTopics) -> None:
         """Records a DeleteTopics response. Call this after the `WriteBarrier` has decided whether to hold it."""
@@ -193,6 +188,8 @@ class OldLogs:
 
     def _add(self, exchange: Exchange, deletion: Deletion) -> None:
         cluster = self._cluster
+        for name in deletion.index_keys:
+            self._unacknowledged.setdefault(name, {})[deletion] = None
         deletion.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE)
         # A broker that is not listed keeps its clients, and may be listed again before it has caught up.
         for node_id in {*cluster.view.brokers, *cluster.members.fenced, *cluster.log.highest_offsets}:
@@ -226,6 +223,10 @@ class OldLogs:
         newly_watched = {node_id for node_id, unapplied in behind.items() if not unapplied.acknowledged}
         if not deletion.is_acknowledged:
             deletion.is_acknowledged = True
+            for name in deletion.index_keys:
+                del self._unacknowledged[name][deletion]
+                if not self._unacknowledged[name]:
+                    del self._unacknowledged[name]
             deletion.was_visible = all(map(deletion.bound.is_shown_by, self._cluster.view.brokers.values()))
             for unapplied in behind.values():
                 unapplied.count_acknowledged(deletion)
@@ -291,6 +292,7 @@ class OldLogs:
         """Forgets all deletions, because their offsets belong to a metadata log that was replaced."""
         self._unapplied.clear()
         self._held.clear()
+        self._unacknowledged.clear()
 
     def _forget_applied(self, node_id: NodeId, deletions: list[Deletion]) -> None:
         unapplied = self._unapplied[node_id]

@@ -3,6 +3,7 @@ leaves the table.
 """
 
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from math import inf
 from typing import Final
@@ -33,6 +34,11 @@ class Deletion:
     bound: Bound = field(default_factory=Bound)
     is_acknowledged: bool = False
     was_visible: bool = False
+
+    @property
+    def index_keys(self) -> Collection[str | None]:
+        """The names of the deleted topics, or only None if the sidecar does not know all of them."""
+        return self.topics.names if self.topics.is_complete else [None]
 
     @property
     def size(self) -> int:
