@@ -109,6 +109,13 @@ class UseRequested:
 
 
 @dataclass(frozen=True, slots=True)
+class DeleterLeft:
+    """A client has closed its side of the connection while its write was keeping a deletion open (`OpenDeletions`)."""
+
+    connection: ClientConnection
+
+
+@dataclass(frozen=True, slots=True)
 class ProducerLeft:
     """A producer has disconnected while the sidecar was holding back its Produce request.
 
@@ -279,6 +286,7 @@ Event = (
     | IdentityGone
     | RequestReceived
     | UseRequested
+    | DeleterLeft
     | ProducerLeft
     | RecordsForOldLog
     | ResponseReceived

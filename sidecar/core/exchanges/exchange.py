@@ -137,8 +137,8 @@ class Exchange:
     Attributes:
         kind: whether the request is a read, a write or a plain request.
         creates: a Metadata request is sent as its client wrote it, and so may create topics (see `topic_creation`).
-        never_creates: a Metadata request names a topic that was being deleted, so ``creates`` stays False (see
-            `open_deletions`).
+        is_creation_withheld: a Metadata request names a topic whose deletion was open when the request was last sent,
+            so ``creates`` is False (see `open_deletions`).
         missing: the topics that the request is creating. This is set while the response is held or the request is
             repeated.
         created_by: a head of the metadata log that includes the creation of those topics. It is -1 until the
@@ -181,10 +181,10 @@ class Exchange:
         "eligible_ms",
         "expected_incarnation",
         "held_or_upstream_ms",
+        "is_creation_withheld",
         "is_refresh",
         "kind",
         "missing",
-        "never_creates",
         "new_topics",
         "overtaken",
         "pinned",
@@ -282,7 +282,7 @@ class Exchange:
         self.rejection: Rejection | None = None
         self.recent: RecentRead | None = None
         self.use: Use | None = None
-        self.creates = self.never_creates = False
+        self.creates = self.is_creation_withheld = False
         self.overtaken = False
 
     def enter(self, state: State) -> None:
@@ -420,7 +420,7 @@ class Exchange:
         """
         return self.stamp is not None or self.request.topics_end > 0
 
-    def choose_creation(self, channel: Channel) -> None:
+    def choose_creation(self, channel: Channel, *, is_withheld: bool) -> None:
         """Decides whether to leave topic auto-creation turned on in a Metadata request that is about to be sent on the
         broker connection ``channel``.
 
@@ -428,7 +428,8 @@ class Exchange:
         broker that handled the copy much later could recreate a topic that has been deleted since. A request that
         delays produce or fetch is sent unchanged, because it has no time for a second round trip.
         """
-        if self.never_creates:
+        self.is_creation_withheld = is_withheld
+        if is_withheld:
             self.creates = False
         elif not self.is_repeated:
             self.creates |= channel is self.connection.upstream or self.stalled

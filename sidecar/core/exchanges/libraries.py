@@ -26,14 +26,9 @@ the part that the broker has accepted.
 """
 
 OUTLASTS_MISSING_TOPIC: Final = frozenset({Software.JAVA, Software.KAFKA_PYTHON})
-"""The libraries whose running producer keeps its records while its topic is missing for some seconds, so that the
-automatic creation of the topic can be delayed.
+"""The libraries that keep their records and ask again while a topic is missing, so that `OpenDeletions` need not hold
+their Metadata responses.
 
-sarama's producer gives up after 750 ms. kafka-go, which cannot be told from aiokafka, fails its records at once. So
-does librdkafka, unless its producer is younger than 30 s.
-"""
-
-ONLY_CONSUMER_OUTLASTS: Final = frozenset({Software.CONFLUENT_KAFKA})
-"""The libraries for which the automatic creation is delayed only on a connection that has fetched. A client of such a
-library is either a consumer or a producer, and its producer fails the records of a missing topic.
+These responses must not be held either. An idempotent producer of these libraries asks for metadata on any connection,
+and keeps sending until it has the response.
 """

@@ -227,6 +227,24 @@ def topic_errors(payload: bytes, api_version: int) -> Pausing[dict[str, int]]:
     return errors
 
 
+def unknown_as_leaderless(payload: bytes, api_version: int) -> Pausing[bytes]:
+    """Returns a Metadata response with LEADER_NOT_AVAILABLE for each topic that has UNKNOWN_TOPIC_OR_PARTITION.
+
+    Raises:
+        codec.CodecError: the response is malformed.
+    """
+    start = response_body_offset(payload, ApiKey.METADATA, api_version)
+    changed, pace = bytearray(payload), Pace(start)
+    topic = topic_cursor(payload, api_version, start)
+    while topic.advance():
+        if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            # In every version, a topic begins with its error code.
+            changed[topic.offset : topic.offset + 2] = ErrorCode.LEADER_NOT_AVAILABLE.to_bytes(2)
+        if pace.is_due(topic.offset):
+            yield
+    return bytes(changed)
+
+
 def in_version_of(request: Request, payload: bytes) -> Pausing[bytes]:
     """Converts a Metadata response down to the API version of the client's request.
 

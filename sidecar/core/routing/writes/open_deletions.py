@@ -1,59 +1,191 @@
-"""Keeps Metadata requests from creating a topic automatically while a client is deleting that topic.
+"""Keeps Metadata requests from creating a topic automatically while a client deletes that topic and creates it again.
 
-The write barrier holds the DeleteTopics response, so a running consumer notices the deletion before the deleting client
-does. The consumer's next Metadata request would create the topic again, and the deleting client's own CreateTopics
-would fail with TOPIC_ALREADY_EXISTS. So the sidecar turns the automatic creation off in such a request. It holds
-nothing.
+The write barrier holds the DeleteTopics response, so a running producer or consumer notices the deletion before the
+deleting client does. Its next Metadata request would create the topic, and the deleting client's own CreateTopics would
+fail with TOPIC_ALREADY_EXISTS. These rules prevent that:
 
-A deletion is *open* from the arrival of its request until its response leaves, or its client disconnects. It must not
-stay open longer, because a client may delete a topic and then rely on a produce to create the topic again.
+1. A deletion is *open* from the arrival of its request until `HEAD_START_MS` after its response has left, or its client
+   has disconnected. A CreateTopics for the same name keeps the deletion open until that response has left too.
+2. Meanwhile, a Metadata request that names the topic is sent with automatic creation turned off. Its response reports a
+   missing topic with LEADER_NOT_AVAILABLE, because librdkafka fails the records of an unknown topic.
+3. That response is held until the deletion has closed, because some clients count their attempts. The request is then
+   sent as its client wrote it. If the request cannot wait, the client gets the held response.
+4. An idempotent producer has to learn at once that its topic is missing. Otherwise it keeps sending, and a later batch
+   can become the first in the new log. Kafka then refuses the earlier batches with OUT_OF_ORDER_SEQUENCE_NUMBER until
+   they expire. So the first such response on a connection that carries records is not held, and neither is any response
+   for the libraries in `OUTLASTS_MISSING_TOPIC`.
 """
 
-from collections.abc import Iterable
+from collections import OrderedDict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import NEVER
+from tidegate.sidecar.core.cluster.checks.known_topics import NOT_THERE_YET
+from tidegate.sidecar.core.cluster.view import View
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Request
-from tidegate.sidecar.core.exchanges.libraries import ONLY_CONSUMER_OUTLASTS, OUTLASTS_MISSING_TOPIC
+from tidegate.sidecar.core.exchanges.exchange import DELIVERED, READY, Exchange, Request
+from tidegate.sidecar.core.exchanges.libraries import OUTLASTS_MISSING_TOPIC
 from tidegate.sidecar.core.exchanges.names import Name, Resource
-from tidegate.sidecar.core.routing.writes.use_table import UseTable
+from tidegate.sidecar.core.routing.held_responses import HeldResponse, ResponseOwner
+from tidegate.sidecar.core.routing.purgatory import NOTHING, Awaited, DelayedOperation
+from tidegate.sidecar.core.sessions.bounds import WaitReason
+
+HEAD_START_MS: Final = 100
+"""How long the deleting client has to send its CreateTopics."""
+
+
+@dataclass(slots=True)
+class _OpenTopic:
+    """A topic whose deletion is open.
+
+    Attributes:
+        writes: how many DeleteTopics and CreateTopics requests keep the deletion open.
+        told: the ids of the connections that have learned since the latest DeleteTopics that the topic is missing.
+    """
+
+    writes: int = 0
+    told: set[int] = field(default_factory=set)
 
 
 class OpenDeletions:
-    """Tracks the topic names of the open deletions."""
+    """Tracks the open deletions by topic name, and holds the Metadata responses that have to wait for them."""
 
-    def __init__(self, table: UseTable) -> None:
-        self._table = table
-        self._topics: dict[Exchange, frozenset[Name]] = {}
+    def __init__(self, owner: ResponseOwner) -> None:
+        self.owner = owner
+        self._purgatory = owner.purgatory
+        self._open: dict[Name, _OpenTopic] = {}
+        # The topics that each write keeps open. A connection's writes are in the order of their responses.
+        self._writes: dict[ClientConnection, OrderedDict[Exchange, set[Name]]] = {}
 
-    def arrived(self, exchange: Exchange) -> None:
-        """Opens a deletion for the topics that its request names. Ignores a request other than DeleteTopics."""
-        if exchange.request.api_key == ApiKey.DELETE_TOPICS:
-            self._forget_delivered()
-            self._topics[exchange] = exchange.request.names.exact
+    # Writes
 
-    def answered(self, deletion: Exchange, names: Iterable[str]) -> None:
-        """Adds the topics that the response names, because the request may have had only their ids."""
-        if deletion in self._topics:
-            self._topics[deletion] |= {(Resource.TOPIC, name) for name in names}
+    def write_arrived(self, write: Exchange) -> None:
+        """Opens a deletion for a DeleteTopics, or keeps it open for a CreateTopics.
 
-    def forbid_creation(self, connection: ClientConnection, request: Request) -> bool:
-        """Returns whether this is a Metadata request that has to be sent with the automatic creation turned off."""
-        if not (self._topics and request.topics_end and self._outlasts_missing_topic(connection)):
+        Any write also ends the holds of its own connection, because a read must not be repeated behind a later write.
+        """
+        for held in list(self._purgatory.of_kind(HeldRecreation).values()):
+            if held.exchange.connection is write.connection:
+                self._purgatory.call(held, held.on_stall)
+        request = write.request
+        if request.api_key == ApiKey.DELETE_TOPICS:
+            self._keep_open(write, request.names.exact)
+            for name in request.names.exact:
+                self._open[name].told.clear()
+        elif request.api_key == ApiKey.CREATE_TOPICS and (recreated := set(request.names.among(self._open))):
+            self._keep_open(write, recreated)
+
+    def deletion_answered(self, write: Exchange, names: Iterable[str]) -> None:
+        """Adds the topics that a DeleteTopics response names, because the request may have had only their ids."""
+        if write in self._writes.get(write.connection, ()):
+            self._keep_open(write, [(Resource.TOPIC, name) for name in names])
+
+    def _keep_open(self, write: Exchange, names: Iterable[Name]) -> None:
+        own = self._writes.setdefault(write.connection, OrderedDict()).setdefault(write, set())
+        for name in set(names) - own:
+            own.add(name)
+            self._open.setdefault(name, _OpenTopic()).writes += 1
+
+    def has_writes_of(self, connection: ClientConnection) -> bool:
+        """Returns whether a deletion stays open until this connection has got a response."""
+        return connection in self._writes
+
+    def end_writes(self, connection: ClientConnection, *, has_left: bool = False) -> None:
+        """Handles the writes of a connection whose responses are no longer held, or all of its writes if the client
+        has left.
+        """
+        writes = self._writes.get(connection)
+        while writes and (has_left or next(iter(writes)).state in (READY, DELIVERED)):
+            write, names = writes.popitem(last=False)
+            if write.request.api_key == ApiKey.DELETE_TOPICS:
+                self._purgatory.add(_HeadStart(self, names), NOTHING)
+            else:
+                self.let_close(names)
+            if not writes:
+                del self._writes[connection]
+
+    def let_close(self, names: Iterable[Name]) -> None:
+        """Records that one write no longer keeps the deletions of these topics open."""
+        for name in names:
+            self._open[name].writes -= 1
+            if not self._open[name].writes:
+                del self._open[name]
+                self._purgatory.wake_group(Awaited(key=self))
+
+    # Metadata requests
+
+    def forbid_creation(self, request: Request) -> bool:
+        """Returns whether this is a Metadata request that has to be sent with automatic creation turned off."""
+        return bool(self._open and request.topics_end) and any(request.names.among(self._open))
+
+    def hold(self, exchange: Exchange, payload: bytes, errors: Mapping[str, int]) -> bool:
+        """Holds a Metadata response that lacks a topic which its request was not allowed to create. Returns whether the
+        response is held.
+
+        Args:
+            errors: the error code of each topic that has an error in the response, by topic name.
+        """
+        if not exchange.is_creation_withheld or exchange.overtaken:
             return False
-        self._forget_delivered()
-        return any(any(request.names.among(topics)) for topics in self._topics.values())
+        connection = exchange.connection
+        missing = [(Resource.TOPIC, name) for name, code in errors.items() if code in NOT_THERE_YET]
+        if not missing or connection.software in OUTLASTS_MISSING_TOPIC:
+            return False
+        is_news = connection.carries_data and self._tell(connection.connection_id, missing)
+        if is_news or exchange.stalled or connection.writes_queued:
+            return False
+        return self._purgatory.add(HeldRecreation(self, exchange, payload))
 
-    def _outlasts_missing_topic(self, connection: ClientConnection) -> bool:
-        if connection.software in ONLY_CONSUMER_OUTLASTS:
-            return self._table.first_request(connection, [ApiKey.FETCH]) != NEVER
-        return connection.software in OUTLASTS_MISSING_TOPIC
+    def _tell(self, connection_id: int, missing: Iterable[Name]) -> bool:
+        """Records that a connection learns that these topics are missing. Returns whether that is new to it."""
+        untold = [topic for topic in map(self._open.get, missing) if topic and connection_id not in topic.told]
+        for topic in untold:
+            topic.told.add(connection_id)
+        return bool(untold)
 
-    def client_left(self, connection: ClientConnection) -> None:
-        """Ends the deletions of a client that has disconnected, even if their responses are still held."""
-        if self._topics:
-            self._topics = {each: names for each, names in self._topics.items() if each.connection is not connection}
 
-    def _forget_delivered(self) -> None:
-        self._topics = {each: names for each, names in self._topics.items() if each.state is not DELIVERED}
+class _HeadStart(DelayedOperation):
+    """Keeps the deletions of some topics open for `HEAD_START_MS`."""
+
+    def __init__(self, deletions: OpenDeletions, names: set[Name]) -> None:
+        now_ms = deletions.owner.purgatory.turn.now_ms
+        super().__init__(now_ms, now_ms + HEAD_START_MS)
+        self._deletions = deletions
+        self._names = names
+
+    def try_complete(self, woken_by: View) -> None:
+        """Does nothing, because only the deadline ends this wait."""
+
+    def on_expiration(self) -> None:
+        self._deletions.owner.purgatory.remove(self)
+        self._deletions.let_close(self._names)
+
+
+class HeldRecreation(HeldResponse):
+    """A held Metadata response that lacks a topic, while a deletion keeps its request from creating the topic."""
+
+    def __init__(self, deletions: OpenDeletions, exchange: Exchange, payload: bytes) -> None:
+        super().__init__(deletions.owner.purgatory, WaitReason.NEW_TOPIC, exchange, payload)
+        self._deletions = deletions
+
+    def try_complete(self, woken_by: View) -> None:
+        """Ends the wait when no topic of the request has an open deletion."""
+        if self._deletions.forbid_creation(self.exchange.request):
+            self._purgatory.watch(self, Awaited(key=self._deletions))
+        else:
+            self._purgatory.complete(self, Outcome.PROVEN)
+
+    def go_on(self, outcome: Outcome) -> None:
+        """Sends the request again as its client wrote it, or passes the response on if the wait was cut short.
+
+        A request that could not wait is not repeated. It might find the new topic, and would have no time left to wait
+        for the topic's leaders.
+        """
+        if outcome is Outcome.PROVEN:
+            self.exchange.creates = True
+            self._deletions.owner.send_again(self.exchange)
+        else:
+            self._deletions.owner.accept_held(self)

@@ -48,6 +48,7 @@ from tidegate.sidecar.core.messages.responses import (
     rewritten_api_versions,
     throttle_time_ms,
     topic_errors,
+    unknown_as_leaderless,
 )
 from tidegate.sidecar.core.messages.versions import READ_HERE
 from tidegate.sidecar.core.routing.writes.unlisted_brokers import other_writing_connections
@@ -319,7 +320,8 @@ class Responses:
             if state is not None and not client.gets_state_in(api_key):
                 payload = strip_response(payload, api_key, api_version)
             reading = yield from self._read(exchange, payload, api_version, ports)
-            needs_errors = reading is not None and (reading.misses_topics or exchange.is_repeated)
+            may_miss_topics = exchange.is_repeated or exchange.is_creation_withheld
+            needs_errors = reading is not None and (reading.misses_topics or may_miss_topics)
             errors = (yield from topic_errors(payload, api_version)) if needs_errors else None
             listed = yield from self._listed_for_writers(exchange, payload, api_version)
         except (CodecError, PortsExhausted) as error:
@@ -399,7 +401,7 @@ class Responses:
         that the client asked for.
         """
         request = exchange.request
-        may_create = request.topics_end > 0 and not (exchange.is_repeated or exchange.never_creates)
+        may_create = request.topics_end > 0 and not (exchange.is_repeated or exchange.is_creation_withheld)
         is_read_only = exchange.is_read_only
         if request.api_key not in READ_HERE:
             return RewrittenResponse(payload)
@@ -409,6 +411,8 @@ class Responses:
             # Yield, so that this task is queued. Queued tasks of equal size run one after the other, so only one large
             # response at a time is in memory together with its copy.
             yield
+        if exchange.is_creation_withheld:
+            payload = yield from unknown_as_leaderless(payload, api_version)
         is_missing = may_create and (yield from misses_topics(payload, api_version))
         if is_missing and is_read_only:
             return None

@@ -1,5 +1,6 @@
 """While a topic is being deleted, the Metadata request of a running client does not create the topic again."""
 
+from asyncio import create_task
 from contextlib import asynccontextmanager
 
 import pytest
@@ -7,12 +8,15 @@ import pytest
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import delay, wait
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, FETCH, simulated
+from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, FETCH, about, simulated
 from tests.unit.sidecar.net.topic_logs import LEADER, TopicLogs, api_versions, create, delete
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 
 JAVA = "apache-kafka-java"
+HELD = ["sarama", "librdkafka", "confluent-kafka-python", "kgo", "unknown", 0, 2]
+AT_ONCE = about(0, 0.01)
+LEADERLESS = ErrorCode.LEADER_NOT_AVAILABLE
 
 
 def metadata(*names, version=12):
@@ -21,7 +25,7 @@ def metadata(*names, version=12):
 
 
 @asynccontextmanager
-async def running(network, software=JAVA, node_id=1):
+async def running(network, software="sarama", node_id=1):
     """Yields the sidecar, its topics, an admin client, and a consumer of "orders". Broker 2 has just become late."""
     async with simulated(network, cluster={"probe": {"min_interval_ms": 50}}) as sidecar:
         topics = TopicLogs(sidecar, "orders")
@@ -34,17 +38,36 @@ async def running(network, software=JAVA, node_id=1):
         yield sidecar, topics, await sidecar.connect(1), consumer
 
 
-@pytest.mark.parametrize(("software", "version"), [(JAVA, 12), ("kafka-python", 3), ("confluent-kafka-python", 13)])
+async def asks(client, *names, version=12):
+    """Returns the error code of each topic, and how long the response took."""
+    sent_s = elapsed_s()
+    topics = (await client.ask(metadata(*names, version=version)))["topics"]
+    return [topic["error_code"] for topic in topics], elapsed_s() - sent_s
+
+
+def consumers_requests(sidecar):
+    return [each for each in sidecar.brokers[1].asked_for(ApiKey.METADATA) if each.client_id == "consumer"]
+
+
+def execute_late(broker, api_key):
+    """Makes the writes of an API take effect half a second after they have arrived."""
+    execute = broker.handlers[api_key]
+
+    async def handle(request):
+        await wait(0.5)
+        return execute(request)
+
+    broker.handlers[api_key] = handle
+
+
+@pytest.mark.parametrize(("software", "version"), [(JAVA, 12), ("kafka-python", 3)])
 @pytest.mark.parametrize("by_id", [False, True])
 @in_simulated_time
-async def test_the_deleting_client_can_create_its_topic_again(network, software, version, by_id):
+async def test_java_and_kafka_python_are_never_held(network, software, version, by_id):
     async with running(network, software) as (_, topics, admin, consumer):
-        await consumer.ask(FETCH)
         await admin.send(delete(topics.ids["orders"] if by_id else "orders"))
         for _ in range(5):
-            sent_s = elapsed_s()
-            (topic,) = (await consumer.ask(metadata("orders", version=version)))["topics"]
-            assert (topic["error_code"], elapsed_s() - sent_s < 0.01) == (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, True)
+            assert await asks(consumer, "orders", version=version) == ([LEADERLESS], AT_ONCE)
             await wait(0.1)
         topics.recover()
         await wait(0.2)
@@ -53,18 +76,103 @@ async def test_the_deleting_client_can_create_its_topic_again(network, software,
         assert (await consumer.ask(metadata("orders")))["topics"][0]["topic_id"] == topics.ids["orders"]
 
 
+@pytest.mark.parametrize("software", HELD)
+@pytest.mark.parametrize("version", [1, 12])
+@in_simulated_time
+async def test_any_other_library_waits_for_the_deleting_clients_topic(network, software, version):
+    async with running(network, software) as (sidecar, topics, admin, consumer):
+        execute_late(sidecar.brokers[1], ApiKey.CREATE_TOPICS)
+        deleted = create_task(admin.ask(delete("orders")))
+        await wait(0.01)
+        asked = create_task(asks(consumer, "orders", version=version))
+        await wait(1)
+        topics.recover()
+        await deleted
+        await wait(0.09)
+        created = create_task(admin.ask(create("orders")))
+        await wait(0.4)
+        assert (topics.ids, asked.done()) == ({}, False)
+        new_id = (await created)["topics"][0]["topic_id"]
+        assert ((await asked)[0], topics.ids) == ([0], {"orders": new_id})
+
+
 @pytest.mark.parametrize("end", ["response", "disconnect"])
 @in_simulated_time
-async def test_the_first_request_after_the_deletion_creates_the_topic(network, end):
+async def test_a_request_after_the_deletion_creates_the_topic_100_ms_later(network, end):
     async with running(network) as (_, topics, admin, consumer):
         if end == "response":
             await admin.ask(delete("orders"))
         else:
             await admin.send(delete("orders"))
             admin.close()
-            await wait(0.001)
-        await consumer.ask(metadata("orders"))
+        await consumer.send(metadata("orders"))
+        await wait(0.09)
+        assert "orders" not in topics.ids
+        await wait(0.02)
         assert "orders" in topics.ids
+
+
+@in_simulated_time
+async def test_a_client_that_polls_learns_that_the_topic_is_gone(network):
+    async with running(network) as (_, topics, admin, consumer):
+        topics.creates_automatically = False
+        topics.recover()
+        await admin.ask(delete("orders"))
+        assert await asks(consumer, "orders") == ([ErrorCode.UNKNOWN_TOPIC_OR_PARTITION], about(0.1, 0.01))
+
+
+@in_simulated_time
+async def test_a_connection_with_records_is_told_once_of_each_deletion(network):
+    async with running(network) as (_, topics, admin, producer):
+        await producer.ask(ACKS_ONE)
+        topics.recover()
+        for _ in range(2):
+            await admin.ask(delete("orders"))
+            assert await asks(producer, "orders") == ([LEADERLESS], AT_ONCE)
+        await producer.send(metadata("orders"))
+        await wait(0.11)
+        assert "orders" in topics.ids
+
+
+@in_simulated_time
+async def test_a_response_that_still_has_the_topic_does_not_count_as_telling(network):
+    async with running(network) as (sidecar, _, admin, producer):
+        await producer.ask(ACKS_ONE)
+        execute_late(sidecar.brokers[1], ApiKey.DELETE_TOPICS)
+        await admin.send(delete("orders"))
+        assert await asks(producer, "orders") == ([0], AT_ONCE)
+        await wait(0.6)
+        assert await asks(producer, "orders") == ([LEADERLESS], AT_ONCE)
+
+
+@pytest.mark.parametrize(("behind", "waited_s"), [(b"", 3), (FETCH, 0.1), (create("payments"), 0)], ids=range(3))
+@pytest.mark.parametrize("pause_s", [0, 0.001])
+@in_simulated_time
+async def test_a_request_that_cannot_wait_is_not_sent_again(network, behind, waited_s, pause_s):
+    async with running(network) as (sidecar, topics, admin, consumer):
+        await consumer.ask(FETCH)
+        delay(sidecar.brokers[1], ApiKey.DELETE_TOPICS, 1)
+        await admin.send(delete("orders"))
+        await asks(consumer, "orders")
+        delay(sidecar.brokers[1], ApiKey.METADATA, 0 if pause_s else 0.002)
+        asked = create_task(asks(consumer, "orders"))
+        await wait(0.001)
+        await consumer.send(behind)
+        assert await asked == ([LEADERLESS], about(waited_s, 0.01))
+        await wait(5)
+        assert "orders" not in topics.ids
+
+
+@in_simulated_time
+async def test_pipelined_requests_wait_together(network):
+    async with running(network) as (sidecar, topics, admin, consumer):
+        topics.recover()
+        await admin.ask(delete("orders"))
+        await consumer.send(metadata("orders") * 20)
+        await admin.ask(create("orders"))
+        await wait(1)
+        assert [topics.ids["orders"] in response for response in consumer.responses[4:]] == [True] * 20
+        assert len(consumers_requests(sidecar)) == 3 + 2 * 20
 
 
 @in_simulated_time
@@ -77,48 +185,15 @@ async def test_other_topics_are_still_created(network):
 
 @in_simulated_time
 async def test_a_request_with_too_many_names_to_compare_creates_nothing(network):
-    async with running(network) as (_, topics, admin, consumer):
+    async with running(network, JAVA) as (_, topics, admin, consumer):
         await admin.send(delete("orders"))
         await consumer.ask(metadata(*(f"t{number}" for number in range(1100)), "orders"))
         assert "orders" not in topics.ids
 
 
-@pytest.mark.parametrize("software", ["sarama", "librdkafka", "unknown", 0, 2])
-@in_simulated_time
-async def test_the_requests_of_other_libraries_are_not_changed(network, software):
-    async with running(network, software) as (_, topics, admin, consumer):
-        await admin.send(delete("orders"))
-        await consumer.ask(metadata("orders"))
-        assert "orders" in topics.ids
-
-
-@pytest.mark.parametrize("has_produced", [False, True])
-@in_simulated_time
-async def test_the_requests_of_what_may_be_a_confluent_kafka_producer_are_not_changed(network, has_produced):
-    async with running(network, "confluent-kafka-python") as (_, topics, admin, producer):
-        if has_produced:
-            await producer.ask(ACKS_ONE)
-        await admin.send(delete("orders"))
-        await producer.ask(metadata("orders"))
-        assert "orders" in topics.ids
-
-
-@in_simulated_time
-async def test_a_request_that_arrives_during_the_deletion_creates_nothing_when_it_is_sent_later(network):
-    async with running(network) as (sidecar, topics, admin, consumer):
-        await admin.send(delete("orders"))
-        delay(sidecar.brokers[1], ApiKey.CREATE_TOPICS, 1)
-        await consumer.send(create("payments") + metadata("orders"))
-        topics.recover()
-        await wait(0.5)
-        assert (len(admin.responses), len(consumer.responses)) == (2, 4)
-        await wait(2)
-        assert (len(consumer.responses), list(topics.ids)) == (6, ["payments"])
-
-
 @in_simulated_time
 async def test_an_earlier_request_creates_nothing_when_it_is_sent_during_the_deletion(network):
-    async with running(network) as (sidecar, topics, admin, consumer):
+    async with running(network, JAVA) as (sidecar, topics, admin, consumer):
         delay(sidecar.brokers[1], ApiKey.CREATE_TOPICS, 1)
         await consumer.send(create("payments", timeout_ms=2000) + metadata("orders"))
         await admin.send(delete("orders"))
@@ -127,10 +202,15 @@ async def test_an_earlier_request_creates_nothing_when_it_is_sent_during_the_del
 
 
 @in_simulated_time
-async def test_a_routed_request_is_not_repeated_with_creation_turned_on(network):
+async def test_a_routed_request_creates_nothing_and_leaves_its_shared_connection_free(network):
     async with running(network, node_id=LEADER) as (sidecar, topics, admin, consumer):
         await admin.ask(create("payments"))
-        delay(sidecar.brokers[1], ApiKey.DELETE_TOPICS, 1)
+        delay(sidecar.brokers[1], ApiKey.DELETE_TOPICS, 5)
         await admin.send(delete("orders"))
-        (topic,) = (await consumer.ask(metadata("orders")))["topics"]
-        assert (topic["error_code"], list(topics.ids)) == (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ["payments"])
+        asked = create_task(asks(consumer, "orders"))
+        await wait(1)
+        other = await sidecar.connect(LEADER)
+        assert await asks(other, "payments") == ([0], AT_ONCE)
+        assert (await asked, list(topics.ids)) == (([LEADERLESS], about(3)), ["payments"])
+        held, later = consumers_requests(sidecar)
+        assert later.connection == held.connection
