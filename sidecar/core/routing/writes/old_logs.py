@@ -279,7 +279,9 @@ class OldLogs:
         else:
             # Offsets rise from one deletion to the next, so a stuck broker costs only one comparison.
             shown = takewhile(lambda each: each.bound.visible <= broker.visible, unapplied.deletions)
-            self._forget_applied(node_id, list(shown))
+            # The latest deletions may still wait for the log head, and cannot be over before it has arrived.
+            located = takewhile(lambda each: self._lacks_head or not each.bound.head_promised, shown)
+            self._forget_applied(node_id, list(located))
 
     def awaited_at(self, node_id: NodeId) -> Awaited:
         """Returns what the sidecar has to learn next, to end the refusal at a broker that it `watches`."""

@@ -60,6 +60,29 @@ def test_no_event_costs_more_because_many_are_held(event: Callable[[Conversation
     assert steps_of(lambda: event(many)) <= steps_of(lambda: event(few)) + 100
 
 
+def deletes(talk, client, name):
+    talk.write(client, ApiKey.DELETE_TOPICS, {"topics": [{"name": name}]}, {"responses": [{"name": name}]})
+
+
+@pytest.mark.parametrize(
+    "event", [deletes, writes, lambda talk, *_: talk.probed(2, 10)], ids=["deletion", "creation", "probe"]
+)
+def test_no_event_costs_more_because_many_deletions_are_held(event):
+    def steps_behind(count):
+        talk = conversation(held_requests=count + 1)
+        clients = [talk.client(1) for _ in range(40)]
+        for number in range(count):
+            deletes(talk, clients[number % 40], f"old-{number}")
+        talk.settle()
+        assert len(talk.core.gate.barrier.writes) == count
+        client = talk.client(1)
+        return steps_of(lambda: event(talk, client, "old-0"))
+
+    # The first run also compiles the codec's tables.
+    _, few, many = map(steps_behind, (1, 40, 400))
+    assert many <= few + 100
+
+
 def test_few_writes_prove_effect_at_a_time() -> None:
     talk = conversation(Barrier.EFFECTIVE)
     for name in ("orders", *(f"other-{number}" for number in range(19))):
