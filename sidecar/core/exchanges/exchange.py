@@ -24,6 +24,11 @@ if TYPE_CHECKING:
     from tidegate.sidecar.core.exchanges.connection import ClientConnection
     from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 
+CLOSED_CHANNELS_MAX: Final = 3
+"""A read that has met this many closes of shared broker connections is taken to be their cause. Kafka closes the
+connection if it cannot parse a request. A harmless read can meet two restarts.
+"""
+
 
 # This class has no `repr`, because the payload may contain a password.
 @dataclass(eq=False, repr=False, slots=True, kw_only=True)
@@ -173,6 +178,7 @@ class Exchange:
         "bound",
         "certain_incarnation",
         "channel",
+        "closed_channels",
         "connection",
         "correlation_id",
         "counted",
@@ -265,8 +271,11 @@ class Exchange:
         # did not respond in time, or records can wait no longer, or `bound` omits pending writes that other brokers
         # would need. `channel_dropped` and `recalled` may lift this restriction again.
         #
-        # Invariant: this only adds to the restrictions of the API and of the client's login. `is_pinned` has all three.
+        # Invariant: this only adds to the restrictions of the API and of the client's login. `is_pinned` has them all.
         self.pinned = False
+
+        # How many shared broker connections have closed while this was their oldest unanswered read.
+        self.closed_channels = 0
 
         self.missing: tuple[str, ...] = ()
         self.created_by: Offset = UNKNOWN_OFFSET
@@ -378,6 +387,10 @@ class Exchange:
         """
         self.pinned = has_timed_out
 
+    def channel_closed(self) -> None:
+        """Records that a shared broker connection has closed while this was its oldest unanswered read."""
+        self.closed_channels += 1
+
     def recalled(self, *, delays_records: bool) -> None:
         """Records that the read will be sent again, because the broker to which it was rerouted has not responded in
         time.
@@ -388,13 +401,22 @@ class Exchange:
         self.pinned = delays_records
 
     @property
+    def needs_upstream(self) -> bool:
+        """Whether this read must use the client's own connection, and no shared connection even to the same broker.
+
+        That is so if the read asks for that broker's own data, because a shared connection may lead to another process.
+        It is also so if brokers seem to reject the read by closing the connection, which would harm other clients.
+        """
+        return self.request.pinned or self.closed_channels >= CLOSED_CHANNELS_MAX
+
+    @property
     def is_pinned(self) -> bool:
         """Whether this read must go to the client's broker, and cannot be rerouted.
 
-        That is so if the read asks for that broker's own data, if the sidecar cannot repeat the client's login at other
-        brokers, or if ``pinned`` is set.
+        That is so if the read `needs_upstream`, if the sidecar cannot repeat the client's login at other brokers, or if
+        ``pinned`` is set.
         """
-        return self.request.pinned or self.connection.identity is None or self.pinned
+        return self.needs_upstream or self.connection.identity is None or self.pinned
 
     @property
     def is_read_only(self) -> bool:

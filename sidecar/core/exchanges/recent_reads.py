@@ -29,6 +29,7 @@ class Pin(Enum):
 
     DATA = "it asks for that broker's own data"
     LOGIN = "the sidecar cannot log in as the client"
+    REJECTED = "other brokers had closed the connection instead of answering it"
     EARLIER_WAIT = "another broker had not responded in time, or might have lacked recent metadata writes"
 
 
@@ -122,6 +123,8 @@ def recent_read(
 def _pin_of(exchange: Exchange) -> Pin | None:
     if exchange.request.pinned:
         return Pin.DATA
+    if exchange.needs_upstream:
+        return Pin.REJECTED
     if exchange.connection.identity is None:
         return Pin.LOGIN
     return Pin.EARLIER_WAIT if exchange.pinned else None

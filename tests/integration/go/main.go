@@ -81,6 +81,9 @@ func main() {
 	case "driven":
 		obey(libraries[os.Args[2]])
 		return
+	case "bad-filter-sarama":
+		listAclsWithBadFilter(os.Args[2])
+		return
 	case "dial-kafka-go":
 		dialLeaders(os.Args[2])
 		return

@@ -278,7 +278,7 @@ class Channels:
             return upstream
         if follows is not None:
             is_own = (follows.node_id, follows.identity) == (node_id, identity)
-            return follows if is_own and not exchange.request.pinned else None
+            return follows if is_own and not exchange.needs_upstream else None
         if identity is None or not self._is_overtaken_by_backlog(exchange):
             return upstream
         if pool := self.established.get((node_id, identity)):
@@ -303,8 +303,7 @@ class Channels:
         the client's own connection. If so, the read must use a channel.
         """
         connection = exchange.connection
-        # A read about the broker itself stays there in any case, because a channel may lead to another process.
-        if exchange.request.pinned or (since_ms := connection.backlog_since_ms(exchange)) is None:
+        if exchange.needs_upstream or (since_ms := connection.backlog_since_ms(exchange)) is None:
             return False
         now_ms = self._turn.now_ms
         round_trip_ms = self._cluster.response_times.response_ms(connection.node_id, now_ms) or 0.0
