@@ -65,6 +65,13 @@ def sends_keep_the_order(client: "Client", exchange: Exchange, note: Note, chann
         raise Violation("sends_keep_the_order", f"{note} leaves the client's own broker")
 
 
+def no_read_is_repeated_behind_a_write(read: Note) -> None:
+    """A Metadata request that has waited to create its topics is not sent again once a later write was sent."""
+    for later in read.client.expected:
+        if later.number > read.number and _is_write(later) and later.state != "waiting":
+            raise Violation("no_read_is_repeated_behind_a_write", f"{read} is repeated behind {later}")
+
+
 def routed_reads_go_to_an_open_channel(driver: "Driver", exchange: Exchange, channel: Channel) -> None:
     """A read is only routed if its client's identity allows it, on a channel that is open."""
     known = driver.channels.by_id.get(channel.channel_id)

@@ -52,6 +52,9 @@ OUTAGE_AFTER_WRITE = OUTAGE | {"outage_follows_write": True, "refused": "never",
 STUCK = {"stuck_ms": 1200.0, "duration_ms": 2000.0, "brokers": 3, "wait_timeout_ms": 400, "noop_ms": 80.0}
 """Changes of a scenario: one broker's metadata stands still, and an operator's tool asks each broker about itself."""
 
+RESETS = {"resets_topics": True, "names": 1, "requests": 30}
+"""Changes of a scenario with state: clients delete and create one topic, which each Metadata request may create too."""
+
 FAST_READS = {
     "fast_path": True,
     "level": Level.SESSION,
@@ -100,6 +103,7 @@ class Scenario:
         names: how many names of each kind the writers then use.
         strangers: how many writes then bypass the sidecar, as a share of the requests.
         lost_responses: how often the response to a write is then lost, so that the client repeats the write.
+        resets_topics: the writers then change only topics, and each Metadata request may create topics.
         only_fault: the name of the one fault that is injected; empty: all those of the kind.
         outage_ms: for how long the controllers go away, at some moment in the first half of the run.
         outage_follows_write: they go away just after a write instead, which brokers may never get. Clients also delete
@@ -158,6 +162,7 @@ class Scenario:
     names: int = 0
     strangers: float = 0.0
     lost_responses: float = 0.0
+    resets_topics: bool = False
     only_fault: str = ""
     outage_ms: float = 0.0
     outage_follows_write: bool = False

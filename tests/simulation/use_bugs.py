@@ -1,9 +1,10 @@
 """Bugs of `on_use` and of Metadata requests that create topics, registered with those of `bugs`."""
 
 from tests.simulation.bugs import bug
-from tests.simulation.scenario import Kind
+from tests.simulation.scenario import RESETS, STATE_SEEDS, Kind
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes.open_deletions import HeldRecreation, OpenDeletions
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.routing.writes.write import Write
@@ -93,3 +94,28 @@ def _any_broker(patch):
     patch.setattr(
         HeadTracker, "was_confirmed_through", lambda self, node_id, since: max(self._confirmed_through.values()) > since
     )
+
+
+RECREATES = "no_read_creates_a_topic_that_is_being_deleted"
+
+
+@bug("own", "a deletion closes when its response arrives", Kind.LAG, RECREATES, first_seed=STATE_SEEDS, **RESETS)
+def _closes_early(patch):
+    patch.setattr(OpenDeletions, "deletion_answered", lambda self, w, _: self.end_writes(w.connection, has_left=True))
+
+
+@bug("own", "the deleting client has no head start", Kind.CALM, RECREATES, first_seed=STATE_SEEDS, **RESETS)
+def _no_head_start(patch):
+    patch.setattr("tidegate.sidecar.core.routing.writes.open_deletions.HEAD_START_MS", 0)
+
+
+@bug(
+    "own",
+    "a read that waits for a deletion is repeated behind a later write",
+    Kind.LAG,
+    "no_read_is_repeated_behind_a_write",
+    first_seed=STATE_SEEDS,
+    **RESETS,
+)
+def _repeated_behind_write(patch):
+    patch.setattr(HeldRecreation, "on_stall", lambda self: None)

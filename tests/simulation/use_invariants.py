@@ -10,6 +10,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.sessions.levels import Level
 
+HEAD_START_MS = 100
+
 
 class Acknowledged:
     """The highest offsets of the writes that one sidecar has acknowledged.
@@ -97,6 +99,18 @@ def no_broker_has_the_former_topic(driver, note):
         driver.world.counts["recreations checked"] += deleted >= 0
         if process.visible < deleted:
             raise Violation("no_broker_has_the_former_topic", f"{note}: broker {node_id} lacks {deleted}")
+
+
+def no_read_creates_a_topic_that_is_being_deleted(driver, read):
+    """A Metadata request is sent with automatic creation off while a client waits for its DeleteTopics response, and
+    for the head start after that. Every simulated Metadata request names all topics.
+    """
+    waiting = [note for client in driver.clients.values() for note in client.expected]
+    for note in (*waiting, *driver.acknowledged.changes):
+        if note.planned.change is not None and note.planned.api_key is ApiKey.DELETE_TOPICS:
+            is_awaited = note in waiting and (note.answered_ms is None or note is note.client.expected[0])
+            if is_awaited or not note.has_waited(HEAD_START_MS):
+                raise Violation("no_read_creates_a_topic_that_is_being_deleted", f"{read} during {note}")
 
 
 def a_repeated_read_shows_its_topics(driver, exchange, response):

@@ -7,7 +7,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from tests.simulation import invariants
+from tests.simulation import invariants, use_invariants
 from tests.simulation.application import Application, Plan
 from tests.simulation.brokers import Node, Process
 from tests.simulation.clock import Clock
@@ -327,7 +327,10 @@ class World:
 
     def work_of(self, exchange: Exchange, *, read_only: bool) -> Work:
         """Returns what a broker does for this request."""
-        planned, is_repeated = note_of(exchange).planned, exchange.is_repeated
+        planned = note_of(exchange).planned
+        is_first_try = not (exchange.is_repeated or exchange.is_creation_withheld)
+        if planned.may_create and not read_only:
+            use_invariants.no_read_creates_a_topic_that_is_being_deleted(self.driver, note_of(exchange))
 
         def work(process: Process, then: Then) -> None:
             def written(error_code: ErrorCode, offset: int) -> None:
@@ -350,7 +353,7 @@ class World:
             elif planned.api_key is ApiKey.METADATA and process.visible < process.names_from:
                 then(self._broker_response(process, rejection=Rejection.NO_BROKERS))
             else:
-                then(self._broker_response(process, creates=planned.missing and read_only and not is_repeated))
+                then(self._broker_response(process, creates=planned.missing and read_only and is_first_try))
 
         return work
 

@@ -30,6 +30,8 @@ class Writers(Writes):
         super().__init__(world)
         self._random = random = Random(f"writers {world.scenario.seed}")
         self._kinds = random.choice(((TOPIC,), (TOPIC,), (ACL,), (USER,), (TOPIC, TOPIC, ACL, USER)))
+        if world.scenario.resets_topics:
+            self._kinds = (TOPIC,)
         self._names = "abcdef"[: world.scenario.names]
         self._salts = 0
         self.before_write = []
@@ -51,6 +53,8 @@ class Writers(Writes):
         """Returns a `Change` in place of every write, and of some other requests."""
         if planned.change is not None or planned.api_key is ApiKey.ALTER_CONFIGS:
             return planned
+        if planned.api_key is ApiKey.METADATA and self._world.scenario.resets_topics and not self._world.healed:
+            return replace(planned, may_create=True)
         if planned.api_key not in WRITES and (self._world.healed or self._random.random() < 0.6):
             return planned
         change = self._draw()

@@ -176,6 +176,22 @@ async def test_pipelined_requests_wait_together(network):
 
 
 @in_simulated_time
+async def test_resets_on_a_healthy_cluster_leave_no_read_unproven(network):
+    async with running(network, node_id=LEADER) as (sidecar, topics, admin, consumer):
+        topics.recover()
+        for write in [delete("orders"), create("orders")] * 5:
+            answered = len(admin.responses)
+            await admin.send(write)
+            for _ in range(40):
+                await consumer.send(metadata("orders") + FETCH)
+                await wait(0.02)
+                if len(admin.responses) > answered:
+                    break
+        assert (len(admin.responses), len(topics.records)) == (11, 6)
+        assert sidecar.app.driver.counters.requests[ApiKey.METADATA, "unproven"] == 0
+
+
+@in_simulated_time
 async def test_other_topics_are_still_created(network):
     async with running(network) as (_, topics, admin, consumer):
         await admin.send(delete("orders"))

@@ -65,7 +65,7 @@ def deletes(talk, client, name):
 
 
 @pytest.mark.parametrize(
-    "event", [deletes, writes, lambda talk, *_: talk.probed(2, 10)], ids=["deletion", "creation", "probe"]
+    "event", [deletes, writes, lambda talk, *_: a_probe(talk)], ids=["deletion", "creation", "probe"]
 )
 def test_no_event_costs_more_because_many_deletions_are_held(event):
     def steps_behind(count):
