@@ -9,6 +9,7 @@ client, which is also its client id, its group, its transactional id, and the to
 | `consume` | it joins its group, and reads its topic from the start |
 | `send FIRST COUNT SIZE` | records whose values are their numbers, padded with spaces; in that mode one transaction |
 | `abort FIRST COUNT SIZE` | the same in a transaction that is aborted once the broker has all its records |
+| `poll` | it asks for the metadata of its topic by name, until the library says that the topic is unknown |
 | `close` | it flushes and closes its producer |
 
 The first `send` makes the client's producer. Outside of transactions, the records go to the comma-separated `TOPICS` in
@@ -19,9 +20,10 @@ turn. A library ignores an option for which it has no setting.
 | `creates-topics` | turns on automatic topic creation, in the libraries in which it is off by default |
 | `one-in-flight` | the producer has only one request in flight on each connection |
 | `lingers` | sarama waits for more records before it sends a request, so that its requests mix topics |
+| `old-protocol` | sarama sends no ApiVersions, and has its default client id |
 | `no-retries` | the producer never sends a record twice |
 
-The reports are `acknowledged NUMBER`, `failed NUMBER ERROR`, `consumed NUMBER` and `joined`. After a failed
+The reports are `acknowledged NUMBER`, `failed NUMBER ERROR`, `consumed NUMBER`, `joined` and `gone`. After a failed
 transaction, the next one has a new producer. A transaction's records are acknowledged when it has ended as ordered.
 Its first record has a Produce request of its own, because a single batch could not be torn.
 """
@@ -51,6 +53,7 @@ _PYTHON: Final = (sys.executable, "-m")
 COMMANDS: Final = {
     "librdkafka": (*_PYTHON, "tests.comparison.records.programs.with_librdkafka"),
     "kafka-python": (*_PYTHON, "tests.comparison.records.programs.with_kafka_python"),
+    "old-kafka-python": (*_PYTHON, "tests.comparison.records.programs.with_old_kafka_python"),
     "aiokafka": (*_PYTHON, "tests.comparison.records.programs.with_aiokafka"),
     "kcat": (*_PYTHON, "tests.comparison.records.programs.with_kcat"),
     **{name: ("node", str(JS / "driven.mjs"), name) for name in ("kafkajs", "platformatic")},
@@ -156,6 +159,7 @@ class DrivenClient:
         errors: of each failed record.
         consumed: the records that its group got.
         joins: how often it has joined that group.
+        is_gone: the order `poll` has ended.
         transactions: the records of each transaction.
         aborted: the records that it was told to abort.
     """
@@ -166,6 +170,7 @@ class DrivenClient:
         self.errors: dict[int, str] = {}
         self.consumed: set[int] = set()
         self.joins = 0
+        self.is_gone = False
         self.transactions: list[range] = []
         self.aborted: set[int] = set()
         self._sent_s: list[float] = []
@@ -215,5 +220,7 @@ class DrivenClient:
                 self.consumed.add(int(number))
             case ["joined"]:
                 self.joins += 1
+            case ["gone"]:
+                self.is_gone = True
             case _:
                 raise LibraryError(f"{self.name} reports {report}")

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // driven is a client of the comparison of records: see `tests/comparison/records/libraries.py`.
@@ -42,12 +43,14 @@ type drivenProducer interface {
 type library struct {
 	open    func(*driven) (drivenProducer, error)
 	consume func(*driven)
+	// isGone asks for the client's topic by name, and returns whether the library says that it is unknown.
+	isGone func(*driven) bool
 }
 
 var libraries = map[string]library{
-	"franz-go": {openFranz, consumeFranz},
-	"sarama":   {openSarama, consumeSarama},
-	"kafka-go": {openKafkaGo, consumeKafkaGo},
+	"franz-go": {openFranz, consumeFranz, isGoneForFranz},
+	"sarama":   {openSarama, consumeSarama, isGoneForSarama},
+	"kafka-go": {openKafkaGo, consumeKafkaGo, isGoneForKafkaGo},
 }
 
 func (d *driven) say(words ...any) {
@@ -102,6 +105,11 @@ func (d *driven) work(with library, queue <-chan []string) {
 		switch order[0] {
 		case "consume":
 			go with.consume(d)
+		case "poll":
+			for !with.isGone(d) {
+				time.Sleep(50 * time.Millisecond)
+			}
+			d.say("gone")
 		case "send", "abort":
 			first, count, size := numberOf([]byte(order[1])), numberOf([]byte(order[2])), numberOf([]byte(order[3]))
 			values := make([][]byte, count)

@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -72,4 +75,13 @@ func consumeFranz(d *driven) {
 			d.say("consumed", numberOf(record.Value))
 		})
 	}
+}
+
+func isGoneForFranz(d *driven) bool {
+	client, err := franzClient(d)
+	check(err)
+	defer client.Close()
+	topics, err := kadm.NewClient(client).ListTopics(context.Background(), d.name)
+	check(err)
+	return errors.Is(topics[d.name].Err, kerr.UnknownTopicOrPartition)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -20,6 +21,9 @@ func saramaConfig(d *driven) *sarama.Config {
 	config := sarama.NewConfig()
 	config.ClientID = d.name
 	config.Net.TLS.Enable, config.Net.TLS.Config = d.tls != nil, d.tls
+	if d.has("old-protocol") {
+		config.Version, config.ClientID, config.ApiVersionsRequest = sarama.V2_1_0_0, sarama.NewConfig().ClientID, false
+	}
 	return config
 }
 
@@ -122,4 +126,11 @@ func consumeSarama(d *driven) {
 	for ; ; time.Sleep(100 * time.Millisecond) {
 		_ = group.Consume(context.Background(), []string{d.name}, saramaMember{d})
 	}
+}
+
+func isGoneForSarama(d *driven) bool {
+	client, err := sarama.NewClient(d.bootstrap, saramaConfig(d))
+	check(err)
+	defer client.Close()
+	return errors.Is(client.RefreshMetadata(d.name), sarama.ErrUnknownTopicOrPartition)
 }

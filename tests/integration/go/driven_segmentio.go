@@ -69,3 +69,11 @@ func consumeKafkaGo(d *driven) {
 		d.say("consumed", numberOf(message.Value))
 	}
 }
+
+func isGoneForKafkaGo(d *driven) bool {
+	connection, err := (&kafka.Dialer{ClientID: d.name, TLS: d.tls}).Dial("tcp", d.bootstrap[0])
+	check(err)
+	defer connection.Close()
+	_, err = connection.ReadPartitions(d.name)
+	return errors.Is(err, kafka.UnknownTopicOrPartition)
+}

@@ -5,14 +5,17 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -51,6 +54,7 @@ public final class DrivenClients {
                 case "consume" -> new Thread(client::consume).start();
                 case "send", "abort" -> client.orders.execute(() -> client.send(words[1].equals("send"),
                     Integer.parseInt(words[2]), Integer.parseInt(words[3]), Integer.parseInt(words[4])));
+                case "poll" -> client.orders.submit(client::poll);
                 case "close" -> client.orders.execute(client::close);
                 default -> throw new IllegalArgumentException(line);
             }
@@ -140,6 +144,19 @@ public final class DrivenClients {
     private void close() {
         if (producer != null) {
             producer.close();
+        }
+    }
+
+    private Void poll() throws InterruptedException {
+        try (Admin admin = Admin.create(common)) {
+            for (; ; Thread.sleep(50)) {
+                admin.describeTopics(List.of(name)).allTopicNames().get();
+            }
+        } catch (ExecutionException error) {
+            if (error.getCause() instanceof UnknownTopicOrPartitionException) {
+                say("gone");
+            }
+            return null;
         }
     }
 

@@ -1,7 +1,8 @@
 // `node driven.mjs kafkajs|platformatic` obeys the orders of `tests/comparison/records/libraries.py`.
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { Producer, stringSerializers } from "@platformatic/kafka";
+import { setTimeout } from "node:timers/promises";
+import { Consumer, Producer, stringDeserializers, stringSerializers } from "@platformatic/kafka";
 import kafkajs from "kafkajs";
 
 const { Kafka, Partitioners, logLevel } = kafkajs;
@@ -39,6 +40,11 @@ class Client {
       numbers.forEach((number) => this.say("failed", number, String(error).replace(/\s+/g, " ")));
       if (this.mode === "transactional") this.producer = null;
     }
+  }
+
+  async poll() {
+    while (!(await this.lookUp().then(() => false, (error) => this.saysUnknown(error)))) await setTimeout(50);
+    this.say("gone");
   }
 
   get acks() {
@@ -87,17 +93,52 @@ class KafkajsClient extends Client {
     return consumer.run({ eachMessage: async ({ message }) => this.say("consumed", Number(message.value)) });
   }
 
+  lookUp() {
+    this.admin ??= this.kafka.admin();
+    return this.admin.fetchTopicMetadata({ topics: [this.name] });
+  }
+
+  saysUnknown(error) {
+    return error.type === "UNKNOWN_TOPIC_OR_PARTITION";
+  }
+
   async close() {
     await this.producer?.disconnect();
   }
 }
 
-// It only produces, and has no transactions.
+// It has no transactions.
 class PlatformaticClient extends Client {
+  get settings() {
+    const autocreateTopics = this.options.includes("creates-topics");
+    return { clientId: this.name, bootstrapBrokers: this.brokers, tls: this.tls, autocreateTopics };
+  }
+
+  // The stream ends with an error when the topic is missing, and an application then consumes again.
+  async consume() {
+    const consumer = new Consumer({ ...this.settings, groupId: this.name, deserializers: stringDeserializers });
+    for (; ; await setTimeout(100)) {
+      try {
+        const stream = await consumer.consume({ topics: [this.name], mode: "earliest" });
+        for await (const message of stream) this.say("consumed", Number(message.value));
+      } catch (error) {
+        console.error(String(error));
+      }
+    }
+  }
+
+  async lookUp() {
+    this.producer ??= this.openProducer();
+    return this.producer.metadata({ topics: [this.name], forceUpdate: true });
+  }
+
+  saysUnknown(error) {
+    return /Unknown topic/.test(error.message) || Boolean(error.findBy?.("apiId", "UNKNOWN_TOPIC_OR_PARTITION"));
+  }
+
   openProducer() {
     return new Producer({
-      clientId: this.name, bootstrapBrokers: this.brokers, tls: this.tls, serializers: stringSerializers,
-      idempotent: this.mode === "idempotent", autocreateTopics: this.options.includes("creates-topics"),
+      ...this.settings, serializers: stringSerializers, idempotent: this.mode === "idempotent",
       repeatOnStaleMetadata: !this.options.includes("no-retries"), ...this.retries,
     });
   }

@@ -2,20 +2,21 @@
 
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from itertools import cycle
 
 import pytest
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
 from tests.integration.writes.every_library import (
     DIRECT,
-    LIBRARIES,
     MAY_STOP_AT_DELETION,
     PLAIN,
     ROUTES,
     SIDECAR,
-    SOFTWARE,
     SURVIVE_DELETION,
+    TICK_S,
     acknowledged,
     cases,
     create,
@@ -32,7 +33,6 @@ from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import VERSIONS
 from tests.support.matrix import NEWEST
 from tests.support.sidecar import SidecarProcess
-from tidegate.sidecar.core.exchanges.libraries import ONLY_CONSUMER_OUTLASTS, OUTLASTS_MISSING_TOPIC
 
 pytestmark = pytest.mark.kafka
 
@@ -40,15 +40,17 @@ LAG_MS = 700
 AGE_S = 32
 """A younger producer of librdkafka waits for a missing topic, and an older one fails its records."""
 CREATES = ["creates-topics"]
-RACES = 12
+AUTOMATIC = {"auto.create.topics.enable": "true"}
+RESETS = 10
+RECORDS_PER_RESET = 80
+SETTLE_S = 10
+SHARE_BY_CHANCE = 0.05
 ATTEMPTS_MAX = 4
-CONSUMERS = [name for name in LIBRARIES if SOFTWARE[name] in OUTLASTS_MISSING_TOPIC | ONLY_CONSUMER_OUTLASTS]
 
 
 @pytest.fixture(scope="module", params=[NEWEST, pytest.param(VERSIONS[-1], marks=pytest.mark.nightly)])
 def cluster(request):
-    overrides = {"auto.create.topics.enable": "true"}
-    with KafkaCluster(version=request.param, controllers=1, brokers=2, overrides=overrides) as cluster:
+    with KafkaCluster(version=request.param, controllers=1, brokers=2, overrides=AUTOMATIC) as cluster:
         yield cluster
 
 
@@ -152,31 +154,127 @@ def test_a_record_after_the_deletion_creates_the_topic(cluster, addresses, topic
             assert len(client.errors) <= allowed, (case, client.errors)
 
 
-@pytest.mark.parametrize("library", CONSUMERS)
-def test_a_running_consumer_does_not_create_the_topic_first(cluster, addresses, topic_name, library):
-    """A consumer can also win this race directly, by chance. So the comparison allows a margin."""
-    lost_races = Counter()
-    with running(cluster, [library]) as open_client:
-        consumers = {}
-        for case in cases([library], [PLAIN]):
-            for number in range(RACES):
-                name = f"{topic_name}-{case}-{number}"
-                consumers[name] = case.route, open_client(case, name, addresses[case.route], options=CREATES)
-        create(new_admin(addresses[DIRECT]), list(consumers), 1)
-        cluster.wait_caught_up(effective=True)
-        with Producer({"bootstrap.servers": cluster.bootstrap}) as producer:
-            for name, (_, consumer) in consumers.items():
-                producer.produce(name, "0")
-                consumer.library.order(name, "consume")
-        cluster.wait_until(lambda: all(each.consumed for _, each in consumers.values()), "no record", TIMEOUT_S)
+def test_every_library_can_poll_until_its_topic_is_gone(kafka, topic_name):
+    """This cluster creates no topics automatically. Otherwise most of these calls would create the topic again."""
+    with SidecarProcess(kafka.bootstrap) as sidecar, running(kafka) as open_client:
+        addresses = entrances(kafka, sidecar)
+        clients = {
+            case: open_client(case, f"{topic_name}-{case}", addresses[case.route], options=CREATES)
+            for case in cases(kinds=[PLAIN])
+        }
+        create(new_admin(addresses[DIRECT]), topics_of(clients), 1)
+        kafka.wait_caught_up(effective=True)
+        kafka.lag(LAG_MS)
+        for client in clients.values():
+            client.library.order(client.name, "poll")
+        kafka.wait_caught_up(effective=True)
+        assert [str(case) for case, client in clients.items() if client.is_gone] == []
+        for route, address in addresses.items():
+            admin = new_admin(address)
+            results(admin.delete_topics(topics_of(clients, [route])))
+        deadline_s = time.monotonic() + TIMEOUT_S
+        while polling := {str(case): each.library.log_tail() for case, each in clients.items() if not each.is_gone}:
+            assert time.monotonic() < deadline_s, polling
+            time.sleep(TICK_S)
 
-        for name, (route, _) in consumers.items():
-            admin = new_admin(addresses[route])
-            results(admin.delete_topics([name]))
-            try:
-                results(admin.create_topics([NewTopic(name, 3, 1)]))
-            except KafkaException as error:
-                if error.args[0].name() != "TOPIC_ALREADY_EXISTS":
-                    raise
-                lost_races[route] += 1
-    assert lost_races[SIDECAR] <= min(lost_races[DIRECT] + RACES // 4, RACES // 2), lost_races
+
+def reset(admin, topics, leader):
+    """Deletes topics and creates them again, as a test does. Returns the topics that another client created first."""
+    new = [NewTopic(name, 1, replica_assignment=[[leader]]) for name in topics]
+    results(admin.delete_topics(topics))
+    errors = {name: future.exception(TIMEOUT_S) for name, future in admin.create_topics(new).items()}
+    assert {error.args[0].name() for error in errors.values() if error} <= {"TOPIC_ALREADY_EXISTS"}
+    return {name for name, error in errors.items() if error}
+
+
+def harm_of_resets(cluster, address, open_client, route, prefix):
+    """Resets the topics of a consumer and two producers of every library. Each producer also writes to a topic that is
+    left alone. Returns how often each kind of harm has happened to each client.
+    """
+    producers, consumers = {}, {}
+    for case in cases(routes=[route]):
+        name = f"{prefix}-{case}"
+        producers[case] = open_client(case, name, address, [f"{name}-reset", f"{name}-kept"], CREATES)
+        if case.kind == PLAIN:
+            consumers[case._replace(kind="consumer")] = open_client(case, f"{name}-consumer", address, options=CREATES)
+    clients = producers | consumers
+    create(new_admin(cluster.bootstrap), [topic for client in clients.values() for topic in client.topics], 1)
+    cluster.wait_caught_up(effective=True)
+    with Producer({"bootstrap.servers": cluster.bootstrap}) as producer:
+        for consumer in consumers.values():
+            producer.produce(consumer.name, "0")
+            consumer.library.order(consumer.name, "consume")
+    produce_until(producers, lambda case: producers[case].waited_s)
+    cluster.wait_until(lambda: all(each.consumed for each in consumers.values()), "no record", TIMEOUT_S)
+
+    harm = {case: Counter() for case in clients}
+    if len(cluster.brokers) > 1:
+        cluster.lag(LAG_MS)
+    for _, leader in zip(range(RESETS), cycle(cluster.brokers)):
+        with ThreadPoolExecutor() as pool:
+            resetting = pool.submit(reset, new_admin(address), topics_of(clients), leader)
+            since = produce_until(producers, lambda _, resetting=resetting: resetting.done())
+        produce_until(producers, lambda case, since=since: producers[case].sent > since + RECORDS_PER_RESET)
+        cluster.wait_caught_up(effective=True)
+        promised = {case: acknowledged(each, each.topics[0], since) for case, each in producers.items()}
+        logs = stored(cluster, topics_of(producers))
+        for case, client in clients.items():
+            harm[case]["creations"] += client.topics[0] in resetting.result()
+        for case, numbers in promised.items():
+            log = logs[producers[case].topics[0]]
+            harm[case].update(lost=len(set(numbers) - set(log)), duplicated=len(log) - len(set(log)))
+    cluster.heal()
+
+    deadline_s = time.monotonic() + SETTLE_S
+    while time.monotonic() < deadline_s and not all(each.settled for each in producers.values()):
+        time.sleep(TICK_S)
+    promised = {case: acknowledged(each, each.topics[1]) for case, each in producers.items()}
+    logs = stored(cluster, [each.topics[1] for each in producers.values()])
+    for case, client in producers.items():
+        reset_topic, kept = client.topics
+        harm[case]["failed"] = client.sent // 2 - len(acknowledged(client, reset_topic))
+        harm[case]["kept failed"] = client.sent // 2 - len(acknowledged(client, kept))
+        harm[case]["kept lost"] = len(set(promised[case]) - set(logs[kept]))
+        harm[case]["kept duplicated"] = len(logs[kept]) - len(set(logs[kept]))
+        # kcat reports its last record only when it is closed.
+        harm[case]["hung"] = int(case.library != "kcat" and not client.settled)
+        harm[case]["sent"] = client.sent // 2
+    return {(case.library, case.kind): +counts for case, counts in harm.items()}
+
+
+def worse_kinds(library, through, direct):
+    """Returns the kinds of harm that were more frequent through the sidecar than chance explains.
+
+    Records are compared by their share, because a reset takes longer through the sidecar, so that more are sent.
+    """
+    margins = dict.fromkeys(("lost", "kept lost"), 0) | dict.fromkeys(
+        ("duplicated", "kept duplicated"), SHARE_BY_CHANCE
+    )
+    # The idempotent producer of @platformatic/kafka hangs at the first late leader, on both routes.
+    if not direct["hung"]:
+        margins |= {"hung": 0, "kept failed": SHARE_BY_CHANCE}
+        if library not in MAY_STOP_AT_DELETION:
+            margins["failed"] = SHARE_BY_CHANCE
+    kinds = [
+        kind
+        for kind, margin in margins.items()
+        if through[kind] and through[kind] / through["sent"] > direct[kind] / direct["sent"] + margin
+    ]
+    return [*kinds, "creations"] if through["creations"] > direct["creations"] + RESETS // 5 else kinds
+
+
+@pytest.mark.parametrize("brokers", [1, 2], ids=["one healthy node", "late broker"])
+def test_a_topic_is_reset_beside_running_clients(topic_name, brokers):
+    harm = {}
+    with (
+        KafkaCluster(controllers=1, brokers=brokers, combined=brokers == 1, overrides=AUTOMATIC) as cluster,
+        SidecarProcess(cluster.bootstrap) as sidecar,
+    ):
+        # The routes take turns, because any direct write would shorten the sidecar's wait for the next metadata record.
+        for route, address in entrances(cluster, sidecar).items():
+            with running(cluster) as open_client:
+                harm[route] = harm_of_resets(cluster, address, open_client, route, topic_name)
+    worse = {
+        key: kinds for key in harm[SIDECAR] if (kinds := worse_kinds(key[0], harm[SIDECAR][key], harm[DIRECT][key]))
+    }
+    assert worse == {}, {key: (harm[SIDECAR][key], harm[DIRECT][key]) for key in worse}

@@ -8,8 +8,9 @@ import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol, final
+from typing import Any, Final, Protocol, final
 
+POLL_INTERVAL_S: Final = 0.05
 _saying = threading.Lock()
 
 
@@ -60,19 +61,29 @@ class Producer(Protocol):
         """Flushes and closes."""
 
 
-def obey(open_producer: Callable[[Client], Producer], consume: Callable[[Client], None]) -> None:
+def obey(
+    open_producer: Callable[[Client], Producer], consume: Callable[[Client], None], poll: Callable[[Client], None]
+) -> None:
     """Gives each client a thread for its orders; ends the process at the end of standard input."""
     queues: dict[str, queue.SimpleQueue[list[str]]] = {}
+    clients: dict[str, Client] = {}
     for line in sys.stdin:
         name, *order = line.split()
         if order[0] == "open":
             _, bootstrap, ca_file, mode, topics, *options = order
             client = Client(name, bootstrap, None if ca_file == "-" else ca_file, mode, topics.split(","), options)
-            queues[name] = queue.SimpleQueue()
+            clients[name], queues[name] = client, queue.SimpleQueue()
             threading.Thread(target=_work, args=(client, queues[name], open_producer, consume)).start()
+        elif order[0] == "poll":
+            threading.Thread(target=_poll, args=(clients[name], poll)).start()
         else:
             queues[name].put(order)
     os._exit(0)
+
+
+def _poll(client: Client, poll: Callable[[Client], None]) -> None:
+    poll(client)
+    client.say("gone")
 
 
 def _consume(client: Client, consume: Callable[[Client], None]) -> None:

@@ -7,10 +7,11 @@ from collections.abc import Coroutine, Sequence
 from typing import Any, Final
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener
-from aiokafka.errors import KafkaError
+from aiokafka.admin import AIOKafkaAdminClient
+from aiokafka.errors import KafkaError, UnknownTopicOrPartitionError
 from aiokafka.helpers import create_ssl_context
 
-from tests.comparison.records.programs.orders import Client, obey
+from tests.comparison.records.programs.orders import POLL_INTERVAL_S, Client, obey
 
 LOOP: Final = asyncio.new_event_loop()
 
@@ -88,6 +89,18 @@ async def consume(client: Client) -> None:
             client.say("consumed", int((await consumer.getone()).value))
 
 
+async def poll(client: Client) -> None:
+    """Returns when the topic is unknown."""
+    admin = AIOKafkaAdminClient(**settings(client))
+    await admin.start()
+    while True:
+        (topic,) = await admin.describe_topics([client.name])
+        if topic["error_code"] == UnknownTopicOrPartitionError.errno:
+            break
+        await asyncio.sleep(POLL_INTERVAL_S)
+    await admin.close()
+
+
 if __name__ == "__main__":
     threading.Thread(target=LOOP.run_forever).start()
-    obey(Producer, lambda client: run(consume(client)))
+    obey(Producer, lambda client: run(consume(client)), lambda client: run(poll(client)))

@@ -1,13 +1,14 @@
 """The program of kafka-python, see `records/libraries.py`."""
 
 import contextlib
+import time
 from collections.abc import Sequence
 from typing import Any
 
-from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer
-from kafka.errors import KafkaError
+from kafka import ConsumerRebalanceListener, KafkaAdminClient, KafkaConsumer, KafkaProducer
+from kafka.errors import KafkaError, UnknownTopicOrPartitionError
 
-from tests.comparison.records.programs.orders import Client, obey
+from tests.comparison.records.programs.orders import POLL_INTERVAL_S, Client, obey
 
 
 def settings(client: Client) -> dict[str, Any]:
@@ -72,5 +73,12 @@ def consume(client: Client) -> None:
                     client.say("consumed", int(message.value))
 
 
+def poll(client: Client) -> None:
+    """Returns when the topic is unknown."""
+    with contextlib.closing(KafkaAdminClient(**settings(client))) as admin:
+        while admin.describe_topics([client.name])[0]["error_code"] != UnknownTopicOrPartitionError.errno:
+            time.sleep(POLL_INTERVAL_S)
+
+
 if __name__ == "__main__":
-    obey(Producer, consume)
+    obey(Producer, consume, poll)

@@ -1,4 +1,4 @@
-"""The program of kcat, see `records/libraries.py`. It only produces, with one kcat process for each topic.
+"""The program of kcat, see `records/libraries.py`. It has one kcat process for each topic.
 
 kcat reports a delivery only when it reads another record, or the end of its input. The report does not name the record,
 so this program assumes that the reports of a topic come in the order of its records.
@@ -7,14 +7,21 @@ so this program assumes that the reports of a topic come in the order of its rec
 import contextlib
 import subprocess
 import threading
+import time
 from collections import deque
+from collections.abc import Mapping
 from typing import Final
 
-from tests.comparison.records.programs.orders import Client, obey
+from tests.comparison.records.programs.orders import POLL_INTERVAL_S, Client, obey
 from tests.comparison.records.programs.with_librdkafka import MODES, settings
 
 READ_BYTES: Final = 1024
 """kcat reads its input in blocks of this size, and waits until a block is full. It skips empty lines."""
+
+
+def kcat(properties: Mapping[str, object], *arguments: str) -> list[str]:
+    """Returns a command line."""
+    return ["kcat", *(f"-X{key}={value}" for key, value in properties.items()), *arguments]
 
 
 class Kcat:
@@ -23,8 +30,7 @@ class Kcat:
     def __init__(self, client: Client, topic: str) -> None:
         self._client = client
         self._unsettled: deque[int] = deque()
-        properties = [f"-X{key}={value}" for key, value in (settings(client) | MODES[client.mode]).items()]
-        command = ["kcat", "-P", "-E", "-vv", "-t", topic, *properties]
+        command = kcat(settings(client) | MODES[client.mode], "-P", "-E", "-vv", "-t", topic)
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0)
         self._reader = threading.Thread(target=self._read_reports)
         self._reader.start()
@@ -64,9 +70,20 @@ class Producer:
             process.close()
 
 
-def consume(_client: Client) -> None:
-    raise NotImplementedError
+def consume(client: Client) -> None:
+    """Consumes until kcat exits, which it does when its topic is missing."""
+    command = kcat(settings(client) | {"auto.offset.reset": "earliest"}, "-E", "-u", "-G", client.name, client.name)
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as process:
+        for line in process.stdout:
+            client.say("consumed", int(line))
+    raise subprocess.CalledProcessError(process.returncode, command)
+
+
+def poll(client: Client) -> None:
+    """Returns when the topic is unknown."""
+    while b"Unknown topic" not in subprocess.check_output(kcat(settings(client), "-L", "-t", client.name)):
+        time.sleep(POLL_INTERVAL_S)
 
 
 if __name__ == "__main__":
-    obey(Producer, consume)
+    obey(Producer, consume, poll)

@@ -1,12 +1,13 @@
 """The program of librdkafka, see `records/libraries.py`."""
 
 import threading
+import time
 from collections.abc import Sequence
 from typing import Any, Final
 
 import confluent_kafka
 
-from tests.comparison.records.programs.orders import Client, obey
+from tests.comparison.records.programs.orders import POLL_INTERVAL_S, Client, obey
 
 POLL_S: Final = 0.2
 MODES: Final[dict[str, dict[str, Any]]] = {
@@ -82,5 +83,14 @@ def consume(client: Client) -> None:
             client.say("consumed", int(message.value()))
 
 
+def poll(client: Client) -> None:
+    """Returns when the topic is unknown. A producer's request allows automatic creation."""
+    producer = confluent_kafka.Producer(settings(client))
+    while (
+        producer.list_topics(client.name).topics[client.name].error != confluent_kafka.KafkaError.UNKNOWN_TOPIC_OR_PART
+    ):
+        time.sleep(POLL_INTERVAL_S)
+
+
 if __name__ == "__main__":
-    obey(Producer, consume)
+    obey(Producer, consume, poll)
