@@ -4,7 +4,7 @@ The guard takes these topics out of a Produce request, forwards the rest, and ad
 partitions to the broker's response. A request in which no topic is left is forwarded too. The broker's empty response
 then comes in the right order, and has the client's throttle time.
 
-Unless the client's library is in `RETRIES_EACH_PARTITION`, the guard takes out all topics of such a request.
+Unless the client's library `retries_each_partition`, the guard takes out all topics of such a request.
 `RetryOrder` says which later requests have to be refused too, so that the records stay in order.
 
 Nothing is held, because a request can mix topics, and a broker can be stuck for an hour.
@@ -27,7 +27,7 @@ from tidegate.codec.produce_topics import (
 from tidegate.sidecar.core.cluster.ids import broker_name
 from tidegate.sidecar.core.exchanges.events import RecordsForOldLog
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.exchanges.libraries import RETRIES_EACH_PARTITION
+from tidegate.sidecar.core.exchanges.libraries import retries_each_partition
 from tidegate.sidecar.net.clients.retry_order import RetryOrder
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.relay import RequestTemplate
@@ -130,7 +130,8 @@ class OldLogGuard:
 
     def _widened(self, refused: set[TopicKey], keys: set[TopicKey]) -> set[TopicKey]:
         """Returns all topics of the request (``keys``) instead of ``refused``, if the client needs a whole refusal."""
-        return keys if refused and self._client.connection.software not in RETRIES_EACH_PARTITION else refused
+        connection = self._client.connection
+        return keys if refused and not retries_each_partition(connection.software, connection.client_id) else refused
 
     def complete(self, exchange: Exchange, payload: bytes, now_ms: float) -> bytes:
         """Returns the broker's response with an error for each partition that `forward` has taken out of the request.

@@ -170,6 +170,41 @@ def test_both_topics_stay_whole_while_the_leader_is_stuck_and_recovers(
         assert (traffic[DIRECT].mixed(client) == 0) == (case.library in NEVER_MIX), case
 
 
+def test_old_libraries_with_their_default_client_id_keep_the_untouched_topic(kafka, topic_name):
+    """The connections of these producers send no software name."""
+    libraries = ["old-kafka-python", "sarama"]
+    with SidecarProcess(kafka.bootstrap) as sidecar, running(kafka, libraries) as open_client:
+        addresses, clients = entrances(kafka, sidecar), {}
+        for case in cases(libraries, [PLAIN]):
+            name = f"{topic_name}-{case}"
+            topics = [f"{name}-recreated", f"{name}-kept"]
+            create(new_admin(addresses[DIRECT]), topics, kafka.lagging_broker)
+            clients[case] = open_client(case, name, addresses[case.route], topics, ["lingers", "old-protocol"])
+        kafka.wait_caught_up(effective=True)
+        produce_until(clients, lambda case: clients[case].waited_s)
+        kafka.wait_until(lambda: all(each.settled for each in clients.values()), "a record waits", TIMEOUT_S)
+
+        kafka.pause_feed()
+        for route, address in addresses.items():
+            admin, names = (
+                new_admin(address),
+                [c.topics[RECREATED] for case, c in clients.items() if case.route == route],
+            )
+            results(admin.delete_topics(names))
+            create(admin, names, kafka.lagging_broker)
+        first = max(client.sent for client in clients.values())
+        produce_until(clients, lambda case: clients[case].sent >= first + 120)
+        finish(clients)
+        kafka.heal()
+        kafka.wait_caught_up(effective=True)
+        logs = stored(kafka, [topic for client in clients.values() for topic in client.topics])
+
+    for case, client in clients.items():
+        recreated, kept = client.topics
+        assert (len(failed(client, kept)), damage(client, kept, logs[kept])) == (0, {}), case
+        assert ("lost" in damage(client, recreated, logs[recreated], first)) == (case.route == DIRECT), case
+
+
 def test_a_distant_idempotent_producer_loses_nothing_when_the_leader_recovers(kafka, topic_name):
     """librdkafka sends more batches until it has read a refusal. If the new log accepts one of them, librdkafka reports
     the refused batch as delivered too. Only some producers hit that moment, so there are many.

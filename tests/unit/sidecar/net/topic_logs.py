@@ -161,12 +161,12 @@ def create(*names, timeout_ms=30_000):
     return request(ApiKey.CREATE_TOPICS, 7, 21, body, about="creator")
 
 
-def produce(*topics, records=b"record", version=None, acks=1, partitions=1, correlation_id=22):
+def produce(*topics, records=b"record", version=None, acks=1, partitions=1, correlation_id=22, client_id="producer"):
     """Returns a Produce request for topics with these names or ids."""
     by_id = isinstance(topics[0], bytes)
     data = [{"index": index, "records": records} for index in range(partitions)]
     body = {"acks": acks, "topic_data": [{"topic_id" if by_id else "name": t, "partition_data": data} for t in topics]}
-    return request(ApiKey.PRODUCE, version or (13 if by_id else 9), correlation_id, body, about="producer")
+    return request(ApiKey.PRODUCE, version or (13 if by_id else 9), correlation_id, body, about=client_id)
 
 
 def errors(response):

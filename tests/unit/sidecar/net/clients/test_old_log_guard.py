@@ -155,6 +155,27 @@ async def test_a_library_that_retries_each_partition_gets_a_partial_refusal(netw
         assert await scene.send("orders", "payments") == {"orders": REFUSED, "payments": ACCEPTED}
 
 
+@pytest.mark.parametrize(
+    ("software", "client_id", "payments"),
+    [
+        (None, "kafka-python-producer-12", ACCEPTED),
+        (None, "sarama", ACCEPTED),
+        (2, "sarama", ACCEPTED),
+        (None, "producer-1", REFUSED),
+        (None, "kafka-python-producer-", REFUSED),
+        (None, "sarama-2", REFUSED),
+        (None, "my-sarama", REFUSED),
+        ("unknown", "sarama", REFUSED),
+    ],
+)
+@in_simulated_time
+async def test_two_default_client_ids_stand_in_for_a_missing_software_name(network, software, client_id, payments):
+    async with running(network) as scene:
+        await scene.recreate()
+        scene.producer = await scene.sidecar.connect(LEADER, first=software and api_versions(software))
+        assert await scene.send("orders", "payments", client_id=client_id) == {"orders": REFUSED, "payments": payments}
+
+
 @pytest.mark.parametrize("sent", [[], [2], ["@platformatic/kafka"], [0, "unknown"], ["apache-kafka-java", 2]], ids=str)
 @in_simulated_time
 async def test_any_other_client_gets_the_whole_request_refused(network, sent):
