@@ -10,7 +10,7 @@ from tests.simulation.world import World
 
 pytestmark = [pytest.mark.no_cover, pytest.mark.slow, pytest.mark.timeout(1800)]
 
-SEEDS = 3000 if os.environ.get("TIDEGATE_NIGHTLY") else 80
+SEEDS = 3000 if os.environ.get("TIDEGATE_NIGHTLY") else 96
 
 
 def test_no_seed_breaks_an_invariant():
