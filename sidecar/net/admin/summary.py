@@ -35,18 +35,18 @@ def summary_row(
     now_ms: float,
 ) -> Row:
     """Returns the report at `/summary`. ``brokers`` is the report at `/brokers`."""
-    age_ms = now_ms - cluster.record_timer.ended_ms
-    is_checking = age_ms > OLD_MS or head_row(cluster, now_ms)["pending"]
+    timer = cluster.record_timer
+    is_checking = now_ms > timer.ended_ms + OLD_MS or head_row(cluster, now_ms)["pending"]
     state, tone = _state(brokers, readiness, consistency, is_checking=is_checking)
     lateness = " ".join(_lateness(cluster, brokers)) or "No broker is late."
-    if OLD_MS < age_ms < inf:
+    if OLD_MS < (age_ms := now_ms - timer.measured_ms) < inf:
         lateness += f" The delays were measured {_duration(age_ms)} ago."
     return {
         "state": state,
         "tone": tone,
         "answers": [_protection(brokers, readiness, consistency), lateness, _work(counters)],
         "warnings": _warnings(brokers, readiness.reasons),
-        "pending": cluster.record_timer.is_pending or cluster.lags.is_undecided,
+        "pending": timer.is_pending or cluster.lags.is_undecided,
     }
 
 
@@ -121,11 +121,9 @@ def _why_unknown(cluster: Cluster, unknown: Sequence[Row]) -> str:
         return "no metadata offset is reported"
     if not cluster.record_timer.is_still:
         return "the sidecar is still measuring"
-    if cluster.head_tracker.unavailable:
-        return "the metadata log gets no new records while no controller responds"
     return (
-        "the metadata log gets no new records; "
-        "check that metadata.max.idle.interval.ms on the controllers is between 1 and 500"
+        "no broker gets new metadata records. Check that the brokers reach the controllers, "
+        "and that metadata.max.idle.interval.ms there is between 1 and 500"
     )
 
 

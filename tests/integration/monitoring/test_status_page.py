@@ -474,12 +474,16 @@ async def test_the_waits_of_on_use_are_counted_and_listed():
             for number in range(3):
                 await asyncio.to_thread(raw_topics.create, first, f"topic-{number}", [3])
                 await asyncio.to_thread(raw_topics.partition, first, f"topic-{number}")
+            async with await StateClient.open((first.host, first.port)) as client:
+                for name in ("valid", "not a name"):
+                    await client.ask(*creation(name))
             await browser.open(f"http://{config.admin.bind}/")
             await browser.until(f"{SUMMARY}.includes('3 requests waited until a new topic')")
             text = await browser.evaluate(TEXT)
             assert re.search(r"Metadata of client .* waited \d\s\d{3}\sms \(reason: (new topic|first use)\)", text)
             assert int(re.search(r"held (\d+) other requests", text)[1]) >= 3
             assert "0 reads would" not in text
+            assert re.search(r"refused by Kafka .*answered at once\n", text)
             assert browser.errors == []
 
 

@@ -85,7 +85,16 @@ def test_waits_for_the_measurement_unless_a_guarantee_is_required(options, waits
 def test_the_exit_code_needs_no_summary():
     reports = {path: body for path, body in RESPONSES.items() if path != "/summary"}
     with http_server(reports | {"/readyz": {"ready": True, "reasons": [], "guarantee": "full"}}) as admin:
-        assert run("--admin", admin, "--require-guarantee", "full").exit_code == 0
+        result = run("--admin", admin, "--require-guarantee", "full")
+    assert (result.exit_code, result.stdout.startswith("The sidecar is older than this command.")) == (0, True)
+
+
+def test_a_group_shows_its_longest_wait_and_has_no_refused_write():
+    waits = [{"api": "Metadata", "decision": "hold", "waited_ms": ms, "text": f"{ms} ms"} for ms in (44, 1536, 3)]
+    writes = [{"api": "CreateTopics", "changed_nothing": each, "text": f"refused: {each}"} for each in (True, False)]
+    with http_server({**RESPONSES, "/recent": waits + writes}) as admin:
+        lines = [line.strip() for line in run("--admin", admin).stdout.splitlines()[-3:]]
+    assert lines == ["- 1536 ms; at least 2 similar requests", "- refused: True", "- refused: False"]
 
 
 @pytest.mark.ci

@@ -46,10 +46,10 @@ class RecordTiming:
         deadline_ms: when the timing ends, even if a broker has not responded.
     """
 
-    def __init__(self, probes: PositionProbes, brokers: Sequence[Broker], pace: Pace, now_ms: float) -> None:
+    def __init__(self, probes: PositionProbes, brokers: Sequence[Broker], pace: Pace, begin_ms: float) -> None:
         self.is_still = False
-        self.deadline_ms = now_ms + pace.still_ms + RESPONSE_MS
-        self._probes, self._pace, self._begun_ms = probes, pace, now_ms
+        self.deadline_ms = begin_ms + pace.still_ms + RESPONSE_MS
+        self._probes, self._pace, self._begun_ms = probes, pace, begin_ms
         self._lacking = {broker.node_id: broker for broker in brokers}
         self._scouts = {broker.node_id for broker in brokers[: pace.scouts]}
         self._unasked = set(self._lacking)
@@ -61,7 +61,7 @@ class RecordTiming:
         self._lacked_ms: dict[NodeId, float] = {}
         self._finished: list[Broker] = []
         for node_id in self._scouts:
-            probes.measure(node_id, 0)
+            probes.measure(node_id, 0, not_before_ms=begin_ms)
 
     @property
     def is_over(self) -> bool:
@@ -117,7 +117,7 @@ class RecordTiming:
             self.is_still = True
             self._scouts.remove(node_id)
         elif node_id in self._scouts:
-            self._probes.measure(node_id, self._pace.step_ms)
+            self._probes.measure(node_id, self._pace.step_ms, not_before_ms=self._begun_ms)
 
     def _delay_ms(self, broker: Broker) -> float:
         # Before Kafka 4.1, the broker in the process of the active controller gets each record before all others. Only

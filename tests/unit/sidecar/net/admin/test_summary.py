@@ -70,11 +70,9 @@ def test_the_header_is_not_green_before_a_recent_measurement():
 
 
 def test_a_still_log_is_named_with_its_cause():
-    cluster = watched()
-    cluster.frozen_ms = cluster.now_ms
-    cluster.watch(6)
+    cluster = watched(record_ms=10**9)
     (shown,) = {header_and_lateness(cluster) for _ in cluster.looks(10)}
-    assert re.search(r"not known whether a broker is late, .* no new records; .*metadata\.max\.idle\.interval", shown)
+    assert re.search(r"not known whether a broker is late, .* new metadata records\. .*metadata\.max\.idle", shown)
 
 
 def test_a_broker_that_is_down():

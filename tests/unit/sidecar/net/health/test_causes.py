@@ -63,4 +63,4 @@ async def test_status_says_why_a_broker_is_down(caplog):
         await cluster.brokers[2].stop()
         await until(lambda: "Connection refused" in caplog.text)
         result = await asyncio.to_thread(CliRunner().invoke, tidegate, ["status", "--admin", str(sidecar.admin)])
-    assert "broker 2 down: cannot connect: Connection refused" in result.stdout
+    assert "Broker 2 is down: cannot connect: Connection refused" in result.stdout

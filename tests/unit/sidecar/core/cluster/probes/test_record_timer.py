@@ -171,10 +171,42 @@ def test_a_broker_that_is_down_has_no_verdict_and_delays_no_measurement():
     assert not cluster.core.cluster.record_timer.is_pending
 
 
-def test_a_still_log_discards_the_former_verdicts():
+@pytest.mark.parametrize("is_watched", [False, True])
+def test_a_log_without_noop_records_is_timed_at_writes(is_watched):
+    cluster = started({3: 600}, record_ms=10**9)
+    client, shown = cluster.client(1), []
+    for _ in range(100):
+        cluster.create_topic(client, 2, commit_ms=5)
+        cluster.watch(3) if is_watched else cluster.run(3000)
+        shown.append((cluster.verdicts()[2], 420 <= (cluster.delay_ms(3) or 0) <= 600))
+    assert set(shown[2:]) == {("late", True)}
+
+
+def test_a_short_overload_of_a_busy_cluster_makes_no_broker_late():
+    cluster = started(record_ms=7)
+    cluster.late_ms[3] = 150
+    cluster.run(200)
+    cluster(StateRequested())
+    cluster.run(800)
+    cluster.late_ms[3] = 0
+    assert verdicts_while_watched(cluster, 4) == {tuple(ON_TIME)}
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_the_first_look_finds_a_shared_lag_of_one_second(seed):
+    cluster = started(seed=seed)
+    cluster.late_ms |= dict.fromkeys((1, 2, 3), 1020)
+    cluster.run(2000)
+    cluster.watch(1)
+    assert cluster.verdicts() == ["behind"] * 3
+
+
+def test_a_still_log_keeps_the_former_verdicts_for_three_minutes():
     cluster = started({3: 300})
     cluster.frozen_ms = cluster.now_ms
-    cluster.watch(6)
+    cluster.run(500)
+    assert verdicts_while_watched(cluster, 120) == {tuple(THIRD_LATE)}
+    cluster.watch(80)
     assert (cluster.verdicts(), cluster.core.cluster.record_timer.is_still) == ([None] * 3, True)
 
 
