@@ -96,7 +96,7 @@ def test_a_slow_network_makes_no_broker_late(trip_ms):
 def test_a_late_broker_is_found_100_ms_away(seed):
     cluster = started({3: 330}, trip_ms=100, seed=seed)
     for _ in cluster.looks(20):
-        assert (cluster.verdicts(), cluster.delay_ms(3) <= 330) == (THIRD_LATE, True)
+        assert (cluster.verdicts(), 330 - 2 * 110 <= cluster.delay_ms(3) <= 330) == (THIRD_LATE, True)
 
 
 @pytest.mark.parametrize("pause_ms", [300, 1200, 5000])
