@@ -134,6 +134,7 @@ class World(logging.Handler):
         versions = {}
         if incident.kafka == "3.9":
             versions[ApiKey.DESCRIBE_CLUSTER] = SupportedApi(0, 1, SUPPORTED_APIS[ApiKey.DESCRIBE_CLUSTER].handled_by)
+            versions[ApiKey.FETCH] = SupportedApi(4, 17, SUPPORTED_APIS[ApiKey.FETCH].handled_by)
         # With every batch in the index, reading the log is cheaper.
         dense_index = patch.object(segments, "INDEX_INTERVAL_BYTES", 1)
         with self.cluster.like_kafka(), patch.dict(SUPPORTED_APIS, versions), dense_index, self._noting_commits():
