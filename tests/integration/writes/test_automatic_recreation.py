@@ -278,3 +278,24 @@ def test_a_topic_is_reset_beside_running_clients(topic_name, brokers):
         key: kinds for key in harm[SIDECAR] if (kinds := worse_kinds(key[0], harm[SIDECAR][key], harm[DIRECT][key]))
     }
     assert worse == {}, {key: (harm[SIDECAR][key], harm[DIRECT][key]) for key in worse}
+
+
+def test_kafka_go_fails_no_records_while_its_topic_is_reset(cluster, addresses, topic_name):
+    """kafka-go refreshes its metadata at random times, so only many writers are certain to meet the deletion."""
+    (case,) = (each for each in cases(kinds=[PLAIN], routes=[SIDECAR]) if each.library == "kafka-go")
+    with running(cluster) as open_client:
+        writers = {n: open_client(case, f"{topic_name}-{n}", addresses[SIDECAR], options=CREATES) for n in range(8)}
+        topics = [writer.topics[0] for writer in writers.values()]
+        create(new_admin(addresses[DIRECT]), topics, 1)
+        cluster.wait_caught_up(effective=True)
+        produce_until(writers, lambda n: writers[n].waited_s)
+        cluster.lag(LAG_MS)
+        for _ in range(3):
+            with ThreadPoolExecutor() as pool:
+                resetting = pool.submit(reset, new_admin(addresses[SIDECAR]), topics, 1)
+                produce_until(writers, lambda _, resetting=resetting: resetting.done())
+            assert resetting.result() == set()
+            cluster.wait_caught_up(effective=True)
+        finish(writers)
+    # One record can meet the deletion itself, as it can directly.
+    assert max(len(writer.errors) for writer in writers.values()) <= 3

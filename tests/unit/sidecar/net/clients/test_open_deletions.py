@@ -191,6 +191,58 @@ async def test_resets_on_a_healthy_cluster_leave_no_read_unproven(network):
         assert sidecar.app.driver.counters.requests[ApiKey.METADATA, "unproven"] == 0
 
 
+async def refreshes(client, version=8, topics=None):
+    """Returns the topics that a refresh without automatic creation finds, and how long the response took."""
+    sent_s, body = elapsed_s(), {"topics": topics, "allow_auto_topic_creation": False}
+    found = (await client.ask(request(ApiKey.METADATA, version, 2, body, about="consumer")))["topics"]
+    return [topic["name"] for topic in found if not topic["error_code"]], elapsed_s() - sent_s
+
+
+@pytest.mark.parametrize("asked", [None, [{"name": "orders"}]], ids=["all topics", "one topic"])
+@in_simulated_time
+async def test_a_refresh_of_kafka_go_does_not_see_the_topic_missing(network, asked):
+    async with running(network, 0) as (_, topics, admin, writer):
+        for _ in range(3):
+            await refreshes(writer, topics=asked)
+        deleted = create_task(admin.ask(delete("orders")))
+        await wait(0.01)
+        refreshed = create_task(refreshes(writer, topics=asked))
+        await wait(1)
+        topics.recover()
+        await deleted
+        await admin.ask(create("orders"))
+        assert (await refreshed)[0] == ["orders"]
+        await admin.ask(delete("orders"))
+        assert await refreshes(writer, topics=asked) == ([], about(0.1, 0.06))
+
+
+@pytest.mark.parametrize(
+    ("software", "version", "asked", "is_new"),
+    [(0, 5, None, False), ("sarama", 8, None, False), (0, 8, [{"name": "other"}], False), (0, 8, None, True)],
+    ids=["aiokafka", "sarama", "another topic", "a new connection"],
+)
+@in_simulated_time
+async def test_no_other_refresh_waits_for_a_deletion(network, software, version, asked, is_new):
+    async with running(network, software) as (sidecar, _, admin, older):
+        await admin.send(delete("orders"))
+        await wait(0.1)
+        client = await sidecar.connect(1, first=api_versions(software)) if is_new else older
+        assert await refreshes(client, version, asked) == ([], about(0, 0.06))
+
+
+@in_simulated_time
+async def test_a_series_of_deletions_delays_a_refresh_only_once(network):
+    async with running(network, 0) as (_, topics, admin, writer):
+        topics.recover()
+        topics.add(*"abcdefghij")
+        await admin.ask(delete("orders"))
+        refreshed = create_task(refreshes(writer))
+        for name in "abcdefghij":
+            await wait(0.05)
+            await admin.ask(delete(name))
+        assert 0.09 < (await refreshed)[1] < 0.25
+
+
 @in_simulated_time
 async def test_other_topics_are_still_created(network):
     async with running(network) as (_, topics, admin, consumer):
