@@ -33,6 +33,7 @@ RULES_OF_INCIDENTS: Final = (
 )
 QUERIES_OF_INCIDENTS: Final = (
     *queries("Average wait of held writes"),
+    *queries("Delay behind the fastest broker"),
     *queries("Brokers that writes skip, or that are fenced"),
     queries("Metadata lag in seconds")[1],
     queries("Metadata lag in records")[1],
