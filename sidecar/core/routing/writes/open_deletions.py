@@ -15,7 +15,8 @@ fail with TOPIC_ALREADY_EXISTS. These rules prevent that:
    they expire. So the first such response on a connection that carries records is not held, and neither is any response
    for the libraries in `OUTLASTS_MISSING_TOPIC`.
 5. kafka-go fails its records as soon as a refresh of its cache lacks their topic. So the response to such a refresh is
-   held once, until the deletions that are open at that moment have closed, and the request is then sent again.
+   held once, until the deletions that are open at that moment have closed or are repeated. The request is then
+   sent again.
 """
 
 from collections import OrderedDict
@@ -45,7 +46,7 @@ class _OpenTopic:
     """A topic whose deletion is open.
 
     Attributes:
-        opened: when the deletion opened.
+        opened: when the latest DeleteTopics for the topic arrived.
         writes: how many DeleteTopics and CreateTopics requests keep the deletion open.
         told: the ids of the connections that have learned since the latest DeleteTopics that the topic is missing.
     """
@@ -80,6 +81,8 @@ class OpenDeletions:
             self._keep_open(write, request.names.exact)
             for name in request.names.exact:
                 self._open[name].told.clear()
+                self._open[name].opened = self._purgatory.turn.seq
+            self._purgatory.wake_group(Awaited(key=self))
         elif request.api_key == ApiKey.CREATE_TOPICS and (recreated := set(request.names.among(self._open))):
             self._keep_open(write, recreated)
 
@@ -137,9 +140,9 @@ class OpenDeletions:
         names = self._open if request.lists_all_topics else request.names.among(self._open)
         return [name for name in names if self._open[name].opened > connection.upstream.established]
 
-    def is_open(self, name: Name) -> bool:
-        """Returns whether the deletion of this topic is open."""
-        return name in self._open
+    def is_open(self, name: Name, since: Seq) -> bool:
+        """Returns whether a topic's deletion is open, and has not been repeated after ``since``."""
+        return name in self._open and self._open[name].opened <= since
 
     def hold(self, exchange: Exchange, payload: bytes, errors: Mapping[str, int]) -> bool:
         """Holds a Metadata response that has to wait for open deletions. Returns whether the response is held.
@@ -199,7 +202,7 @@ class HeldRecreation(HeldResponse):
 
     def try_complete(self, woken_by: View) -> None:
         """Ends the wait when no awaited topic, and no topic of the request, has an open deletion."""
-        while self._awaited and not self._deletions.is_open(self._awaited[-1]):
+        while self._awaited and not self._deletions.is_open(self._awaited[-1], self.received):
             self._awaited.pop()
         if self._awaited or self._deletions.forbid_creation(self.exchange.request):
             self._purgatory.watch(self, Awaited(key=self._deletions))

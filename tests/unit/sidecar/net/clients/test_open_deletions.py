@@ -230,17 +230,18 @@ async def test_no_other_refresh_waits_for_a_deletion(network, software, version,
         assert await refreshes(client, version, asked) == ([], about(0, 0.06))
 
 
+@pytest.mark.parametrize("names", ["abcdefghij", ["orders"] * 10], ids=["other topics", "the same topic"])
 @in_simulated_time
-async def test_a_series_of_deletions_delays_a_refresh_only_once(network):
+async def test_a_series_of_deletions_delays_a_refresh_only_once(network, names):
     async with running(network, 0) as (_, topics, admin, writer):
         topics.recover()
         topics.add(*"abcdefghij")
         await admin.ask(delete("orders"))
         refreshed = create_task(refreshes(writer))
-        for name in "abcdefghij":
+        for name in names:
             await wait(0.05)
             await admin.ask(delete(name))
-        assert 0.09 < (await refreshed)[1] < 0.25
+        assert 0.04 < (await refreshed)[1] < 0.25
 
 
 @in_simulated_time
