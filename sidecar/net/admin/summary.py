@@ -138,7 +138,9 @@ def _work(counters: Counters) -> str:
 
 
 def _warnings(brokers: Sequence[Row], reasons: Sequence[str]) -> list[str]:
-    """Returns sentences about the brokers that are fenced or down, unless the ``reasons`` of `/readyz` say it."""
+    """Returns sentences about the brokers that are fenced or down. A broker that is down gets no sentence if
+    ``reasons``, which are the messages of `/readyz`, already name the cause.
+    """
     warnings = []
     silent = _with(brokers, state="fenced", visible_offset=None)
     if responding := [row for row in _with(brokers, state="fenced") if row not in silent]:

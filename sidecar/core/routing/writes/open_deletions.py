@@ -73,6 +73,7 @@ class OpenDeletions:
 
         Any write also ends the holds of its own connection, because a read must not be repeated behind a later write.
         """
+        # The connection may have thousands of held writes, so `held_responses` would be too slow here.
         for held in list(self._purgatory.of_kind(HeldRecreation).values()):
             if held.exchange.connection is write.connection:
                 self._purgatory.call(held, held.on_stall)
