@@ -34,6 +34,8 @@ ROUTES = (
     "/config",
     "/token",
 )
+NOT_PUBLIC = ("/", "/summary")
+"""The routes whose contents can change in any release."""
 LAG_MS = 200
 
 
@@ -200,7 +202,7 @@ def _served(name, server):
                     yield f"metric {family.name} is a {family.type}"
                     labels = {label for sample in family.samples for label in sample.labels} - {"le"}
                     yield from (f"metric {family.name} has {label}" for label in labels)
-        elif route != "/":
+        elif route not in NOT_PUBLIC:
             yield from _fields(f"field {name} {route} ", json.loads(text))
 
 
