@@ -101,7 +101,7 @@ RECREATES = "no_read_creates_a_topic_that_is_being_deleted"
 
 @bug("own", "a deletion closes when its response arrives", Kind.LAG, RECREATES, first_seed=STATE_SEEDS, **RESETS)
 def _closes_early(patch):
-    patch.setattr(OpenDeletions, "deletion_answered", lambda self, w, _: self.end_writes(w.connection, has_left=True))
+    patch.setattr(OpenDeletions, "deletion_answered", lambda self, w, *_: self.end_writes(w.connection, has_left=True))
 
 
 @bug("own", "the deleting client has no head start", Kind.CALM, RECREATES, first_seed=STATE_SEEDS, **RESETS)

@@ -6,6 +6,8 @@ fail with TOPIC_ALREADY_EXISTS. These rules prevent that:
 
 1. A deletion is *open* from the arrival of its request until `HEAD_START_MS` after its response has left, or its client
    has disconnected. A CreateTopics for the same name keeps the deletion open until that response has left too.
+   After a request that has deleted nothing, the next one for that topic opens a deletion only once Kafka has executed
+   it. Otherwise a client that keeps retrying would never let a producer create the topic.
 2. Meanwhile, a Metadata request that names the topic is sent with automatic creation turned off. Its response reports a
    missing topic with LEADER_NOT_AVAILABLE, because librdkafka fails the records of an unknown topic.
 3. That response is held until the deletion has closed, because some clients count their attempts. The request is then
@@ -25,7 +27,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.known_topics import NOT_THERE_YET
+from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NOT_THERE_YET
 from tidegate.sidecar.core.cluster.ids import Seq
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.actions import Outcome
@@ -33,12 +35,14 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import DELIVERED, READY, Exchange, Request
 from tidegate.sidecar.core.exchanges.libraries import OUTLASTS_MISSING_TOPIC, refreshes_kafka_gos_cache
 from tidegate.sidecar.core.exchanges.names import Name, Resource
+from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.held_responses import HeldResponse, ResponseOwner
 from tidegate.sidecar.core.routing.purgatory import NOTHING, Awaited, DelayedOperation
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 HEAD_START_MS: Final = 100
 """How long the deleting client has to send its CreateTopics."""
+UNDELETED_MAX: Final = 10_000
 
 
 @dataclass(slots=True)
@@ -63,6 +67,8 @@ class OpenDeletions:
         self.owner = owner
         self._purgatory = owner.purgatory
         self._open: dict[Name, _OpenTopic] = {}
+        # The topics whose latest DeleteTopics has deleted nothing, and that no client has asked to create since.
+        self._undeleted: set[Name] = set()
         # The topics that each write keeps open. A connection's writes are in the order of their responses.
         self._writes: dict[ClientConnection, OrderedDict[Exchange, set[Name]]] = {}
 
@@ -79,18 +85,29 @@ class OpenDeletions:
                 self._purgatory.call(held, held.on_stall)
         request = write.request
         if request.api_key == ApiKey.DELETE_TOPICS:
-            self._keep_open(write, request.names.exact)
-            for name in request.names.exact:
+            names = request.names.exact - self._undeleted
+            self._keep_open(write, names)
+            for name in names:
                 self._open[name].told.clear()
                 self._open[name].opened = self._purgatory.turn.seq
             self._purgatory.wake_group(Awaited(key=self))
-        elif request.api_key == ApiKey.CREATE_TOPICS and (recreated := set(request.names.among(self._open))):
-            self._keep_open(write, recreated)
+        elif request.api_key == ApiKey.CREATE_TOPICS:
+            self._undeleted -= request.names.exact
+            if recreated := set(request.names.among(self._open)):
+                self._keep_open(write, recreated)
 
-    def deletion_answered(self, write: Exchange, names: Iterable[str]) -> None:
-        """Adds the topics that a DeleteTopics response names, because the request may have had only their ids."""
-        if write in self._writes.get(write.connection, ()):
-            self._keep_open(write, [(Resource.TOPIC, name) for name in names])
+    def deletion_answered(self, write: Exchange, outcome: WriteOutcome, gone: Iterable[str]) -> None:
+        """Records a DeleteTopics response, which names the topics ``gone``. The request may have had only their ids."""
+        if write not in self._writes.get(write.connection, ()):
+            return
+        names = write.request.names.exact.union((Resource.TOPIC, name) for name in gone)
+        if outcome in (WriteOutcome.CHANGED, WriteOutcome.FAILED):
+            self._undeleted -= names
+        self._keep_open(write, names - self._undeleted)
+        if outcome in (WriteOutcome.ALREADY_SO, WriteOutcome.NOTHING):
+            if len(self._undeleted) >= UNDELETED_MAX:
+                self._undeleted.clear()
+            self._undeleted.update(name for name in names if len(name[1]) <= NAME_CHARS_MAX)
 
     def _keep_open(self, write: Exchange, names: Iterable[Name]) -> None:
         own = self._writes.setdefault(write.connection, OrderedDict()).setdefault(write, set())

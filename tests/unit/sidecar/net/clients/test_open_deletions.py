@@ -60,6 +60,12 @@ def execute_late(broker, api_key):
     broker.handlers[api_key] = handle
 
 
+def hold_for_a_late_broker(sidecar, seconds):
+    """Makes the write barrier hold each response, because broker 2 is slow to show that it has the write."""
+    for api_key in (ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.LIST_OFFSETS):
+        delay(sidecar.brokers[LEADER], api_key, seconds)
+
+
 @pytest.mark.parametrize(("software", "version"), [(JAVA, 12), ("kafka-python", 3)])
 @pytest.mark.parametrize("by_id", [False, True])
 @in_simulated_time
@@ -110,6 +116,60 @@ async def test_a_request_after_the_deletion_creates_the_topic_100_ms_later(netwo
         assert "orders" not in topics.ids
         await wait(0.02)
         assert "orders" in topics.ids
+
+
+@pytest.mark.parametrize("software", [JAVA, "librdkafka"])
+@pytest.mark.parametrize("error", [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.TOPIC_AUTHORIZATION_FAILED])
+@pytest.mark.parametrize("pause_s", [0, 0.03])
+@in_simulated_time
+async def test_retries_of_a_failing_deletion_do_not_keep_a_producer_from_its_topic(network, software, error, pause_s):
+    async def retry():
+        while "payments" not in topics.ids:
+            await admin.ask(delete("payments"))
+            await wait(pause_s)
+
+    async with running(network, software) as (sidecar, topics, admin, producer):
+        await producer.ask(ACKS_ONE)
+        topics.recover()
+        topics.deletion_error = error
+        delay(sidecar.brokers[1], ApiKey.DELETE_TOPICS, 0.02)
+        retries = create_task(retry())
+        await wait(0.25)
+        await producer.ask(metadata("payments"))
+        assert "payments" in topics.ids
+        await retries
+
+
+@in_simulated_time
+async def test_a_retry_that_deletes_the_topic_has_its_head_start(network):
+    async with running(network, JAVA) as (_, topics, admin, consumer):
+        topics.recover()
+        topics.deletion_error = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+        await admin.ask(delete("orders"))
+        await wait(1)
+        topics.deletion_error = 0
+        await admin.ask(delete("orders"))
+        await wait(0.09)
+        assert (await asks(consumer, "orders"), topics.ids) == (([LEADERLESS], AT_ONCE), {})
+
+
+@pytest.mark.parametrize("before", [[], [create, delete], [delete, create, delete]], ids=range(3))
+@in_simulated_time
+async def test_a_held_deletion_of_a_missing_topic_keeps_its_head_start(network, before):
+    async with running(network) as (sidecar, topics, admin, consumer):
+        topics.recover()
+        for write in before:
+            await admin.ask(write("payments"))
+        hold_for_a_late_broker(sidecar, 0.6)
+        deleted = create_task(admin.ask(delete("payments")))
+        await wait(0.3)
+        asked = create_task(asks(consumer, "payments"))
+        assert not deleted.done()
+        await deleted
+        await wait(0.09)
+        assert "payments" not in topics.ids
+        await admin.ask(create("payments"))
+        assert (await asked)[0] == [0]
 
 
 @in_simulated_time
