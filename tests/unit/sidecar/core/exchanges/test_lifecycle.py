@@ -152,6 +152,7 @@ def ending(state, *events, facts=""):
         ("CLIENT_DONE", "TIMEOUT", "is_broker_slow", "CLOSING"),
         ("OPEN", "BROKER_CLOSED", "", "BACKING_OFF"),
         ("OPEN", "BROKER_CLOSED", "has_responded", "CLOSING"),
+        ("OPEN", "BROKER_CLOSED", "sent_acks_zero", "CLOSING"),
         ("OPEN", "DRAIN", "", "DRAINING"),
         ("OPEN", "DRAIN", "has_left", "OPEN"),
         ("DRAINED", "PROGRESS", "has_begun", "DRAINING"),
