@@ -55,7 +55,7 @@ async def test_given_up(kafka, topic_name, tmp_path):
                 topic = f"{topic_name}-{number}"
                 await asyncio.to_thread(raw_topics.create, sidecar.nodes[1], topic, [1])
                 assert await asyncio.to_thread(raw_topics.partition, kafka.brokers[3], topic) is None
-            assert "broker 3 given up" in run("status", "--admin", sidecar.admin)
+            assert "writes no longer wait for broker 3, which" in run("status", "--admin", sidecar.admin)
             assert "More than 3 s behind: broker 3." in await asyncio.to_thread(
                 run, "lag", "--bootstrap", kafka.bootstrap
             )

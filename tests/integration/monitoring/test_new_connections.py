@@ -83,7 +83,7 @@ async def test_reload_of_wrong_file(kafka, tmp_path, key, cause):
             (reason,) = [each for each in readiness["reasons"] if cause in each]
             assert "new connections to brokers 1, 2, 3 fail" in reason
             status = CliRunner().invoke(tidegate, ["status", "--admin", str(sidecar.admin)]).stdout
-            assert "brokers 1, 2, 3 up, but new connections fail" in status
+            assert "new connections to brokers 1, 2, 3 fail" in status
             assert cause in " ".join(status.split())
             assert await both_routes() == (False, False)
             await running.ask(*METADATA)
