@@ -162,6 +162,8 @@ def assert_no_slower(through, direct, restarts):
 
 def has_recovered(admin, node_id):
     """A broker that has just started is late for its first few changes, so its delay has to be known and small."""
+    # Unlike `/metrics`, this report starts a measurement.
+    admin.get("/brokers")
     values = scrape(admin.address)
     up, fenced, delay_s = (
         float(values.get(f'tidegate_broker_{name}{{node_id="{node_id}"}}', "inf"))
