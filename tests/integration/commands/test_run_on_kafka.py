@@ -59,6 +59,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 print("started", flush=True)
 input()
 admin = AdminClient({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
+# librdkafka sends the call to the broker that Kafka has drawn as controller, and waits for it even if it is dead.
+while admin.list_topics(timeout=60).controller_id != 1:
+    pass
 admin.create_topics([NewTopic(sys.argv[1], 1, replica_assignment=[[1]])])[sys.argv[1]].result()
 """
 
