@@ -43,6 +43,7 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 HEAD_START_MS: Final = 100
 """How long the deleting client has to send its CreateTopics."""
 UNDELETED_MAX: Final = 10_000
+"""When the sidecar remembers this many topics whose deletion has failed, it forgets them all."""
 
 
 @dataclass(slots=True)
