@@ -43,7 +43,10 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 HEAD_START_MS: Final = 100
 """How long the deleting client has to send its CreateTopics."""
 UNDELETED_MAX: Final = 10_000
-"""When the sidecar remembers this many topics whose deletion has failed, it forgets them all."""
+"""Limits the memory for the names of topics whose latest DeleteTopics has deleted nothing.
+
+At this number of names, all are discarded. The next retry for each of these topics then counts as a first request.
+"""
 
 
 @dataclass(slots=True)
