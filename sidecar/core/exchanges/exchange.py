@@ -144,7 +144,6 @@ class Exchange:
         creates: a Metadata request is sent as its client wrote it, and so may create topics (see `topic_creation`).
         is_creation_withheld: a Metadata request names a topic whose deletion was open when the request was last sent,
             so ``creates`` is False (see `open_deletions`).
-        has_awaited_deletions: an earlier response to the request was held until deletions had closed.
         missing: the topics that the request is creating. This is set while the response is held or the request is
             repeated.
         created_by: a head of the metadata log that includes the creation of those topics. It is -1 until the
@@ -187,7 +186,6 @@ class Exchange:
         "creates",
         "eligible_ms",
         "expected_incarnation",
-        "has_awaited_deletions",
         "held_or_upstream_ms",
         "is_creation_withheld",
         "is_refresh",
@@ -293,7 +291,7 @@ class Exchange:
         self.rejection: Rejection | None = None
         self.recent: RecentRead | None = None
         self.use: Use | None = None
-        self.creates = self.is_creation_withheld = self.has_awaited_deletions = False
+        self.creates = self.is_creation_withheld = False
         self.overtaken = False
 
     def enter(self, state: State) -> None:

@@ -7,9 +7,7 @@ Every other client gets the treatment that is safe for all libraries.
 import re
 from typing import Final
 
-from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.software import Software
-from tidegate.sidecar.core.exchanges.exchange import Request
 
 RETRIES_EACH_PARTITION: Final = frozenset(
     {
@@ -41,17 +39,6 @@ their Metadata responses.
 These responses must not be held either. An idempotent producer of these libraries asks for metadata on any connection,
 and keeps sending until it has the response.
 """
-
-_KAFKA_GO_METADATA_VERSION: Final = 8
-
-
-def refreshes_kafka_gos_cache(software: Software, request: Request) -> bool:
-    """Returns whether a request is the Metadata request that kafka-go's `Transport` sends every few seconds.
-
-    Only the version tells kafka-go from aiokafka, whose admin client lists the topics before it creates one.
-    """
-    is_refresh = (request.api_key, request.api_version) == (ApiKey.METADATA, _KAFKA_GO_METADATA_VERSION)
-    return software is Software.AIOKAFKA and is_refresh and not request.topics_end
 
 
 def retries_each_partition(software: Software, client_id: str | None) -> bool:

@@ -253,7 +253,8 @@ def worse_kinds(library, through, direct):
     # The idempotent producer of @platformatic/kafka hangs at the first late leader, on both routes.
     if not direct["hung"]:
         margins |= {"hung": 0, "kept failed": SHARE_BY_CHANCE}
-        if library not in MAY_STOP_AT_DELETION:
+        # kafka-go reports errors while its topic is missing, and a deletion takes longer through the sidecar.
+        if library not in (*MAY_STOP_AT_DELETION, "kafka-go"):
             margins["failed"] = SHARE_BY_CHANCE
     kinds = [
         kind
@@ -280,8 +281,10 @@ def test_a_topic_is_reset_beside_running_clients(topic_name, brokers):
     assert worse == {}, {key: (harm[SIDECAR][key], harm[DIRECT][key]) for key in worse}
 
 
-def test_kafka_go_fails_no_records_while_its_topic_is_reset(cluster, addresses, topic_name):
-    """kafka-go refreshes its metadata at random times, so only many writers are certain to meet the deletion."""
+def test_kafka_go_loses_and_repeats_no_record_while_its_topic_is_reset(cluster, addresses, topic_name):
+    """kafka-go reports an error for each record of a topic that its latest metadata refresh has lacked. It refreshes at
+    random times, so only many writers are certain to meet the deletion.
+    """
     (case,) = (each for each in cases(kinds=[PLAIN], routes=[SIDECAR]) if each.library == "kafka-go")
     with running(cluster) as open_client:
         writers = {n: open_client(case, f"{topic_name}-{n}", addresses[SIDECAR], options=CREATES) for n in range(8)}
@@ -293,9 +296,11 @@ def test_kafka_go_fails_no_records_while_its_topic_is_reset(cluster, addresses, 
         for _ in range(3):
             with ThreadPoolExecutor() as pool:
                 resetting = pool.submit(reset, new_admin(addresses[SIDECAR]), topics, 1)
-                produce_until(writers, lambda _, resetting=resetting: resetting.done())
+                since = produce_until(writers, lambda _, resetting=resetting: resetting.done())
             assert resetting.result() == set()
             cluster.wait_caught_up(effective=True)
+        produce_until(writers, lambda n: acknowledged(writers[n], topics[n], since))
         finish(writers)
-    # One record can meet the deletion itself, as it can directly.
-    assert max(len(writer.errors) for writer in writers.values()) <= 3
+        logs = stored(cluster, topics)
+    for writer, topic in zip(writers.values(), topics, strict=True):
+        assert not {"lost", "duplicated"} & damage(writer, topic, logs[topic], since).keys(), topic

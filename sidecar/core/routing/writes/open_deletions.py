@@ -16,9 +16,6 @@ fail with TOPIC_ALREADY_EXISTS. These rules prevent that:
    can become the first in the new log. Kafka then refuses the earlier batches with OUT_OF_ORDER_SEQUENCE_NUMBER until
    they expire. So the first such response on a connection that carries records is not held, and neither is any response
    for the libraries in `OUTLASTS_MISSING_TOPIC`.
-5. kafka-go fails its records as soon as a refresh of its cache lacks their topic. So the response to such a refresh is
-   held once, until the deletions that are open at that moment have closed or are repeated. The request is then
-   sent again.
 """
 
 from collections import OrderedDict
@@ -28,12 +25,11 @@ from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NOT_THERE_YET
-from tidegate.sidecar.core.cluster.ids import Seq
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import DELIVERED, READY, Exchange, Request
-from tidegate.sidecar.core.exchanges.libraries import OUTLASTS_MISSING_TOPIC, refreshes_kafka_gos_cache
+from tidegate.sidecar.core.exchanges.libraries import OUTLASTS_MISSING_TOPIC
 from tidegate.sidecar.core.exchanges.names import Name, Resource
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.held_responses import HeldResponse, ResponseOwner
@@ -54,12 +50,10 @@ class _OpenTopic:
     """A topic whose deletion is open.
 
     Attributes:
-        opened: when the latest DeleteTopics for the topic arrived.
         writes: how many DeleteTopics and CreateTopics requests keep the deletion open.
         told: the ids of the connections that have learned since the latest DeleteTopics that the topic is missing.
     """
 
-    opened: Seq
     writes: int = 0
     told: set[int] = field(default_factory=set)
 
@@ -93,8 +87,6 @@ class OpenDeletions:
             self._keep_open(write, names)
             for name in names:
                 self._open[name].told.clear()
-                self._open[name].opened = self._purgatory.turn.seq
-            self._purgatory.wake_group(Awaited(key=self))
         elif request.api_key == ApiKey.CREATE_TOPICS:
             self._undeleted -= request.names.exact
             if recreated := set(request.names.among(self._open)):
@@ -117,7 +109,7 @@ class OpenDeletions:
         own = self._writes.setdefault(write.connection, OrderedDict()).setdefault(write, set())
         for name in set(names) - own:
             own.add(name)
-            self._open.setdefault(name, _OpenTopic(self._purgatory.turn.seq)).writes += 1
+            self._open.setdefault(name, _OpenTopic()).writes += 1
 
     def has_writes_of(self, connection: ClientConnection) -> bool:
         """Returns whether a deletion stays open until this connection has got a response."""
@@ -151,21 +143,6 @@ class OpenDeletions:
         """Returns whether this is a Metadata request that has to be sent with automatic creation turned off."""
         return bool(self._open and request.topics_end) and any(request.names.among(self._open))
 
-    def delay_refresh(self, connection: ClientConnection, request: Request) -> list[Name]:
-        """Returns the topics for whose deletions a refresh of kafka-go has to wait. Any other request gets none.
-
-        A connection that is newer than a deletion does not wait. It may belong to the deleting client, which would lose
-        its head start.
-        """
-        if not (self._open and connection.upstream and refreshes_kafka_gos_cache(connection.software, request)):
-            return []
-        names = self._open if request.lists_all_topics else request.names.among(self._open)
-        return [name for name in names if self._open[name].opened > connection.upstream.established]
-
-    def is_open(self, name: Name, since: Seq) -> bool:
-        """Returns whether a topic's deletion is open, and has not been repeated after ``since``."""
-        return name in self._open and self._open[name].opened <= since
-
     def hold(self, exchange: Exchange, payload: bytes, errors: Mapping[str, int]) -> bool:
         """Holds a Metadata response that has to wait for open deletions. Returns whether the response is held.
 
@@ -173,19 +150,13 @@ class OpenDeletions:
             errors: the error code of each topic that has an error in the response, by topic name.
         """
         connection = exchange.connection
-        if exchange.overtaken:
+        if not exchange.is_creation_withheld or exchange.overtaken or connection.software in OUTLASTS_MISSING_TOPIC:
             return False
-        if awaited := self.delay_refresh(connection, exchange.request):
-            may_wait = not exchange.has_awaited_deletions
-        elif exchange.is_creation_withheld and connection.software not in OUTLASTS_MISSING_TOPIC:
-            missing = [(Resource.TOPIC, name) for name, code in errors.items() if code in NOT_THERE_YET]
-            is_news = connection.carries_data and self._tell(connection.connection_id, missing)
-            may_wait = bool(missing) and not is_news
-        else:
+        missing = [(Resource.TOPIC, name) for name, code in errors.items() if code in NOT_THERE_YET]
+        is_news = connection.carries_data and self._tell(connection.connection_id, missing)
+        if not missing or is_news or exchange.stalled or connection.writes_queued:
             return False
-        if not may_wait or exchange.stalled or connection.writes_queued:
-            return False
-        return self._purgatory.add(HeldRecreation(self, exchange, payload, awaited))
+        return self._purgatory.add(HeldRecreation(self, exchange, payload))
 
     def _tell(self, connection_id: int, missing: Iterable[Name]) -> bool:
         """Records that a connection learns that these topics are missing. Returns whether that is new to it."""
@@ -213,20 +184,15 @@ class _HeadStart(DelayedOperation):
 
 
 class HeldRecreation(HeldResponse):
-    """A held Metadata response that lacks a topic, while a deletion keeps its request from creating the topic. A
-    refresh of kafka-go waits for the deletions of the topics ``awaited`` instead.
-    """
+    """A held Metadata response that lacks a topic, while a deletion keeps its request from creating the topic."""
 
-    def __init__(self, deletions: OpenDeletions, exchange: Exchange, payload: bytes, awaited: list[Name]) -> None:
+    def __init__(self, deletions: OpenDeletions, exchange: Exchange, payload: bytes) -> None:
         super().__init__(deletions.owner.purgatory, WaitReason.NEW_TOPIC, exchange, payload)
         self._deletions = deletions
-        self._awaited = awaited
 
     def try_complete(self, woken_by: View) -> None:
-        """Ends the wait when no awaited topic, and no topic of the request, has an open deletion."""
-        while self._awaited and not self._deletions.is_open(self._awaited[-1], self.received):
-            self._awaited.pop()
-        if self._awaited or self._deletions.forbid_creation(self.exchange.request):
+        """Ends the wait when no topic of the request has an open deletion."""
+        if self._deletions.forbid_creation(self.exchange.request):
             self._purgatory.watch(self, Awaited(key=self._deletions))
         else:
             self._purgatory.complete(self, Outcome.PROVEN)
@@ -238,7 +204,7 @@ class HeldRecreation(HeldResponse):
         for the topic's leaders.
         """
         if outcome is Outcome.PROVEN:
-            self.exchange.creates = self.exchange.has_awaited_deletions = True
+            self.exchange.creates = True
             self._deletions.owner.send_again(self.exchange)
         else:
             self._deletions.owner.accept_held(self)

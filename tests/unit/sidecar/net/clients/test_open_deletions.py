@@ -258,50 +258,28 @@ async def refreshes(client, version=8, topics=None):
     return [topic["name"] for topic in found if not topic["error_code"]], elapsed_s() - sent_s
 
 
-@pytest.mark.parametrize("asked", [None, [{"name": "orders"}]], ids=["all topics", "one topic"])
-@in_simulated_time
-async def test_a_refresh_of_kafka_go_does_not_see_the_topic_missing(network, asked):
-    async with running(network, 0) as (_, topics, admin, writer):
-        for _ in range(3):
-            await refreshes(writer, topics=asked)
-        deleted = create_task(admin.ask(delete("orders")))
-        await wait(0.01)
-        refreshed = create_task(refreshes(writer, topics=asked))
-        await wait(1)
-        topics.recover()
-        await deleted
-        await admin.ask(create("orders"))
-        assert (await refreshed)[0] == ["orders"]
-        await admin.ask(delete("orders"))
-        assert await refreshes(writer, topics=asked) == ([], about(0.1, 0.06))
-
-
+@pytest.mark.parametrize("asked", [None, [{"name": "orders"}], [{"name": "other"}]], ids=["all", "deleted", "other"])
 @pytest.mark.parametrize(
-    ("software", "version", "asked", "is_new"),
-    [(0, 5, None, False), ("sarama", 8, None, False), (0, 8, [{"name": "other"}], False), (0, 8, None, True)],
-    ids=["aiokafka", "sarama", "another topic", "a new connection"],
+    ("software", "version"), [(0, 8), (0, 5), ("sarama", 8)], ids=["kafka-go", "aiokafka", "sarama"]
 )
 @in_simulated_time
-async def test_no_other_refresh_waits_for_a_deletion(network, software, version, asked, is_new):
-    async with running(network, software) as (sidecar, _, admin, older):
+async def test_a_refresh_that_creates_no_topic_never_waits_for_a_deletion(network, software, version, asked):
+    async with running(network, software) as (_, _, admin, client):
         await admin.send(delete("orders"))
         await wait(0.1)
-        client = await sidecar.connect(1, first=api_versions(software)) if is_new else older
         assert await refreshes(client, version, asked) == ([], about(0, 0.06))
 
 
-@pytest.mark.parametrize("names", ["abcdefghij", ["orders"] * 10], ids=["other topics", "the same topic"])
 @in_simulated_time
-async def test_a_series_of_deletions_delays_a_refresh_only_once(network, names):
-    async with running(network, 0) as (_, topics, admin, writer):
+async def test_a_refresh_does_not_show_the_topic_of_a_later_write(network):
+    async with running(network, 0) as (sidecar, topics, admin, writer):
         topics.recover()
-        topics.add(*"abcdefghij")
         await admin.ask(delete("orders"))
+        delay(sidecar.brokers[1], ApiKey.METADATA, 0.02)
         refreshed = create_task(refreshes(writer))
-        for name in names:
-            await wait(0.05)
-            await admin.ask(delete(name))
-        assert 0.04 < (await refreshed)[1] < 0.25
+        await wait(0.005)
+        await writer.send(create("payments"))
+        assert (await refreshed)[0] == []
 
 
 @in_simulated_time
