@@ -19,7 +19,8 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 class Send:
     """Tells the driver to send the request of ``exchange`` on the broker connection ``channel``.
 
-    If ``read_only`` is set, the driver turns topic auto-creation off in the request.
+    If ``read_only`` is set, the driver turns topic auto-creation off in the request. It also applies
+    `Exchange.stamp` and `Exchange.only_topics`.
     """
 
     exchange: Exchange

@@ -141,9 +141,13 @@ class Exchange:
 
     Attributes:
         kind: whether the request is a read, a write or a plain request.
-        creates: a Metadata request is sent as its client wrote it, and so may create topics (see `topic_creation`).
+        creates: a Metadata request is sent with automatic creation turned on (see `topic_creation`).
         is_creation_withheld: a Metadata request names a topic whose deletion was open when the request was last sent,
-            so ``creates`` is False (see `open_deletions`).
+            so the request must not create that topic (see `open_deletions`).
+        only_topics: if not empty, a Metadata request is sent for these topics alone, so that it creates them. The
+            client does not get that response.
+        was_split: ``only_topics`` has been set, which happens at most once.
+        has_awaited_deletions: an earlier response to the request was held until deletions had closed.
         missing: the topics that the request is creating. This is set while the response is held or the request is
             repeated.
         created_by: a head of the metadata log that includes the creation of those topics. It is -1 until the
@@ -186,12 +190,14 @@ class Exchange:
         "creates",
         "eligible_ms",
         "expected_incarnation",
+        "has_awaited_deletions",
         "held_or_upstream_ms",
         "is_creation_withheld",
         "is_refresh",
         "kind",
         "missing",
         "new_topics",
+        "only_topics",
         "overtaken",
         "pinned",
         "prevented",
@@ -208,6 +214,8 @@ class Exchange:
         "state",
         "token",
         "use",
+        "was_refresh",
+        "was_split",
     )
 
     def __init__(
@@ -256,10 +264,10 @@ class Exchange:
         # Whether this is a producer's or consumer's Metadata request for topics that the client has asked for before.
         # Such a request is held only for `stall_limit_ms`. If no broker can take it then, it waits as an ordinary read.
         #
-        # Invariant: this is set only on arrival, and never together with `use`.
+        # Invariant: this is set on arrival, and never together with `use`. Only `send_next_for` sets it again.
         #
-        # Invariant: only `refresh_timed_out` clears this, and that method also sets `stalled`.
-        self.is_refresh = False
+        # Invariant: only `refresh_timed_out` clears this, and that method also sets `stalled` and `was_refresh`.
+        self.is_refresh = self.was_refresh = False
 
         # Whether this read may not delay produce or fetch any longer. Such a read does not wait for a quicker broker or
         # for new topics. While a produce or fetch is in flight, the read may go to a broker that is behind.
@@ -291,7 +299,8 @@ class Exchange:
         self.rejection: Rejection | None = None
         self.recent: RecentRead | None = None
         self.use: Use | None = None
-        self.creates = self.is_creation_withheld = False
+        self.creates = self.is_creation_withheld = self.was_split = self.has_awaited_deletions = False
+        self.only_topics: tuple[str, ...] = ()
         self.overtaken = False
 
     def enter(self, state: State) -> None:
@@ -372,7 +381,7 @@ class Exchange:
 
         From now on, the request has the timeout of an ordinary read.
         """
-        self.stalled = True
+        self.stalled = self.was_refresh = True
         self.is_refresh = False
 
     def other_brokers_ruled_out(self) -> None:
@@ -442,7 +451,7 @@ class Exchange:
         """
         return self.stamp is not None or self.request.topics_end > 0
 
-    def choose_creation(self, channel: Channel, *, is_withheld: bool) -> None:
+    def choose_creation(self, channel: Channel) -> None:
         """Decides whether to leave topic auto-creation turned on in a Metadata request that is about to be sent on the
         broker connection ``channel``.
 
@@ -450,11 +459,24 @@ class Exchange:
         broker that handled the copy much later could recreate a topic that has been deleted since. A request that
         delays produce or fetch is sent unchanged, because it has no time for a second round trip.
         """
-        self.is_creation_withheld = is_withheld
-        if is_withheld:
-            self.creates = False
-        elif not self.is_repeated:
+        self.is_creation_withheld, self.only_topics = False, ()
+        if not self.is_repeated:
             self.creates |= channel is self.connection.upstream or self.stalled
+
+    def withhold_creation(self, *, only_topics: tuple[str, ...]) -> None:
+        """Keeps a Metadata request that is about to be sent from creating any topic except ``only_topics``."""
+        self.is_creation_withheld, self.only_topics = True, only_topics
+        self.creates = bool(only_topics)
+
+    def send_next_for(self, only_topics: tuple[str, ...]) -> None:
+        """Records that a Metadata request will be sent again for ``only_topics``, or for all its topics if that is
+        empty.
+
+        A refresh gets its short timeout back. Otherwise these attempts could wait for seconds at a late broker, and
+        then fail.
+        """
+        self.only_topics, self.was_split = only_topics, True
+        self.is_refresh |= self.was_refresh
 
     def record_incarnation(self, channel: Channel, broker: Broker | None, seq: Seq) -> None:
         """Records that the request is being sent on the broker connection ``channel``. Also stores the broker's restart

@@ -5,11 +5,12 @@ connection with other clients' reads, and a malformed request would close that c
 cannot be parsed is forwarded anyway, and its broker decides what happens.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final
 
-from tidegate.codec import CodecError, piecewise
+from tidegate.codec import CodecError, encode_request, piecewise
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
 from tidegate.codec.consistency_state import ConsistencyState
@@ -212,15 +213,24 @@ def request_body(request: Request) -> dict[str, Any]:
 
 
 def payload_to_send(
-    request: Request, correlation_id: int, *, read_only: bool, stamp: ConsistencyState | None = None
+    request: Request,
+    correlation_id: int,
+    *,
+    read_only: bool,
+    stamp: ConsistencyState | None = None,
+    only_topics: Sequence[str] = (),
 ) -> bytes:
     """Returns the bytes to send to a broker for ``request``, with the given correlation id.
 
     Args:
         read_only: turn topic auto-creation off. The response then has the version that `read_only_version` returns.
         stamp: the ConsistencyState to put into the header. None leaves the header as the client wrote it.
+        only_topics: if not empty, a Metadata request names only these topics, and may create them.
     """
     payload = _unstamped_payload(request, correlation_id, read_only=read_only)
+    if only_topics:
+        body = {"topics": [{"name": name} for name in only_topics], "allow_auto_topic_creation": True}
+        payload = payload[: request_body_offset(payload)] + encode_request(ApiKey.METADATA, request.api_version, body)
     return payload if stamp is None else stamp_request(payload, stamp)
 
 

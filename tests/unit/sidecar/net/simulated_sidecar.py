@@ -16,7 +16,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.fake_login import FakeSasl
+from tests.support.fake_login import SCRAM, FakeSasl
 from tests.support.kafka.ports import free_ports
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.brokers.network import delay, plain_login, wait
@@ -103,6 +103,12 @@ class KafkaClient(asyncio.Protocol):
     async def log_in(self, user):
         await self.ask(request(ApiKey.SASL_HANDSHAKE, 1, 8, {"mechanism": "PLAIN"}))
         await self.ask(request(ApiKey.SASL_AUTHENTICATE, 1, 9, {"auth_bytes": f"\0{user}\0secret".encode()}))
+
+    async def log_in_with_scram(self):
+        """Logs in as carol. The sidecar cannot repeat this login, so it cannot route the client's reads."""
+        await self.ask(request(ApiKey.SASL_HANDSHAKE, 1, 8, {"mechanism": SCRAM}))
+        for message in (b"n,,n=carol,r=4f2a", b"c=biws,r=carol,p=dHM="):
+            await self.ask(request(ApiKey.SASL_AUTHENTICATE, 1, 9, {"auth_bytes": message}))
 
     def close(self):
         self.transport.abort()

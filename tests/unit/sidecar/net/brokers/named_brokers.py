@@ -6,9 +6,7 @@ from unittest.mock import patch
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster
-from tests.support.fake_login import SCRAM
 from tests.unit.sidecar.net.brokers.network import checks_ids, wait
-from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, METADATA, KafkaClient, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -72,9 +70,7 @@ class NamedBrokers:
     async def scram_client(self, node_id):
         """Returns a client whose login the sidecar cannot repeat."""
         client = await self.connect(node_id)
-        await client.ask(request(ApiKey.SASL_HANDSHAKE, 1, 8, {"mechanism": SCRAM}))
-        for message in (b"n,,n=carol,r=4f2a", b"c=biws,r=carol,p=dHM="):
-            await client.ask(request(ApiKey.SASL_AUTHENTICATE, 1, 9, {"auth_bytes": message}))
+        await client.log_in_with_scram()
         return client
 
     async def reads(self, client):

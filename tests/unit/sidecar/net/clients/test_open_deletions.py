@@ -8,15 +8,28 @@ import pytest
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import delay, wait
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, FETCH, about, simulated
+from tests.unit.sidecar.net.simulated_sidecar import (
+    ACKS_ONE,
+    FETCH,
+    METADATA,
+    NO_BARRIER,
+    about,
+    simulated,
+    with_logins,
+)
 from tests.unit.sidecar.net.topic_logs import LEADER, TopicLogs, api_versions, create, delete
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.core.routing.writes import open_deletions
+from tidegate.sidecar.net.clients.dispatcher import GATED_BYTES_MAX
 
 JAVA = "apache-kafka-java"
 HELD = ["sarama", "librdkafka", "confluent-kafka-python", "kgo", "unknown", 0, 2]
 AT_ONCE = about(0, 0.01)
+NEW_TOPIC_S = about(0, 0.5)
+"""With or without a deletion, the wait for a new topic's leader can last until the next metadata record."""
 LEADERLESS = ErrorCode.LEADER_NOT_AVAILABLE
+ALL_TOPICS = request(ApiKey.METADATA, 12, 2, {"topics": None}, about="consumer")
 
 
 def metadata(*names, version=12):
@@ -25,9 +38,9 @@ def metadata(*names, version=12):
 
 
 @asynccontextmanager
-async def running(network, software="sarama", node_id=1):
+async def running(network, software="sarama", node_id=1, **settings):
     """Yields the sidecar, its topics, an admin client, and a consumer of "orders". Broker 2 has just become late."""
-    async with simulated(network, cluster={"probe": {"min_interval_ms": 50}}) as sidecar:
+    async with simulated(network, cluster={"probe": {"min_interval_ms": 50}}, **settings) as sidecar:
         topics = TopicLogs(sidecar, "orders")
         topics.creates_automatically = True
         await wait(1)
@@ -151,6 +164,27 @@ async def test_a_retry_that_deletes_the_topic_has_its_head_start(network):
         await admin.ask(delete("orders"))
         await wait(0.09)
         assert (await asks(consumer, "orders"), topics.ids) == (([LEADERLESS], AT_ONCE), {})
+
+
+@pytest.mark.parametrize("since", ["creation", "deletion", "many failures"])
+@in_simulated_time
+async def test_a_failed_deletion_is_forgotten(network, monkeypatch, since):
+    async with running(network, JAVA) as (sidecar, topics, admin, consumer):
+        topics.recover()
+        await admin.ask(delete("payments"))
+        if since == "creation":
+            await admin.ask(create("payments"))
+        elif since == "deletion":
+            topics.add("payments")
+            await admin.ask(delete("payments"))
+        else:
+            monkeypatch.setattr(open_deletions, "UNDELETED_MAX", 3)
+            for name in "abc":
+                await admin.ask(delete(name))
+        await wait(1)
+        await begin_slow_deletion(sidecar, admin, "payments")
+        assert (await asks(consumer, "payments"))[0] == [LEADERLESS]
+        assert "payments" not in topics.ids
 
 
 @pytest.mark.parametrize("before", [[], [create, delete], [delete, create, delete]], ids=range(3))
@@ -321,3 +355,168 @@ async def test_a_routed_request_creates_nothing_and_leaves_its_shared_connection
         assert (await asked, list(topics.ids)) == (([LEADERLESS], about(3)), ["payments"])
         held, later = consumers_requests(sidecar)
         assert later.connection == held.connection
+
+
+# Unrelated topics
+
+
+def creations(sidecar):
+    """Returns the topics of each of the consumer's requests that may create topics, except its first three."""
+    bodies = [each.body for each in consumers_requests(sidecar)[3:]]
+    return [[each["name"] for each in body["topics"]] for body in bodies if body.get("allow_auto_topic_creation", True)]
+
+
+async def begin_slow_deletion(sidecar, admin, *names):
+    """Sends a DeleteTopics request that takes effect at once, and whose response takes two seconds."""
+    delay(sidecar.brokers[1], ApiKey.DELETE_TOPICS, 2)
+    await admin.send(delete(*names))
+
+
+@pytest.mark.parametrize("software", ["kafka-python", 0, "sarama"])
+@pytest.mark.parametrize("version", [0, 4, 8, 12])
+@in_simulated_time
+async def test_a_request_that_names_a_deleted_topic_creates_its_unrelated_topics_at_once(network, software, version):
+    async with running(network, software) as (sidecar, topics, admin, producer):
+        topics.recover()
+        await begin_slow_deletion(sidecar, admin, "orders")
+        assert await asks(producer, "orders", "payments", version=version) == ([LEADERLESS, 0], NEW_TOPIC_S)
+        assert (list(topics.ids), creations(sidecar)) == (["payments"], [["payments"]])
+
+
+@pytest.mark.parametrize("software", HELD)
+@in_simulated_time
+async def test_a_request_that_also_names_an_existing_topic_is_not_held(network, software):
+    async with running(network, software) as (sidecar, topics, admin, producer):
+        topics.add("payments")
+        topics.recover()
+        await begin_slow_deletion(sidecar, admin, "orders")
+        assert await asks(producer, "orders", "payments") == ([LEADERLESS, 0], about(0, 0.06))
+        assert len(consumers_requests(sidecar)) == 3 + 1
+
+
+@in_simulated_time
+async def test_a_request_with_too_many_names_to_compare_is_not_held_and_creates_its_unrelated_topic(network):
+    async with running(network) as (sidecar, topics, admin, producer):
+        names = [f"t{number}" for number in range(1100)]
+        topics.add(*names)
+        topics.recover()
+        await begin_slow_deletion(sidecar, admin, "orders")
+        codes, waited_s = await asks(producer, *names, "orders", "payments")
+        assert (codes[-2:], waited_s, creations(sidecar)) == ([LEADERLESS, 0], NEW_TOPIC_S, [["payments"]])
+
+
+@pytest.mark.parametrize(("pause_s", "created"), [(1, []), (29, []), (31, ["payments"])])
+@pytest.mark.parametrize("settings", [{}, {"consistency": NO_BARRIER}], ids=["default", "no barrier"])
+@in_simulated_time
+async def test_topics_that_are_deleted_one_by_one_wait_for_the_last_deletion(network, settings, pause_s, created):
+    async with running(network, JAVA, **settings) as (sidecar, topics, admin, producer):
+        topics.add("payments")
+        topics.recover()
+        await admin.ask(delete("payments"))
+        await wait(pause_s)
+        await begin_slow_deletion(sidecar, admin, "orders")
+        await producer.ask(metadata("orders", "payments"))
+        assert list(topics.ids) == created
+
+
+@in_simulated_time
+async def test_a_topic_stays_unrelated_after_a_deletion_that_has_deleted_nothing(network):
+    async with running(network, JAVA) as (sidecar, topics, admin, producer):
+        topics.recover()
+        await admin.ask(delete("payments"))
+        await wait(0.2)
+        await begin_slow_deletion(sidecar, admin, "orders")
+        await producer.ask(metadata("orders", "payments"))
+        assert list(topics.ids) == ["payments"]
+
+
+@in_simulated_time
+async def test_a_topic_that_cannot_be_created_is_tried_once(network):
+    async with running(network) as (sidecar, topics, admin, producer):
+        topics.creates_automatically = False
+        await admin.send(delete("orders"))
+        assert await asks(producer, "orders", "payments") == ([LEADERLESS] * 2, about(0, 0.06))
+        assert (len(consumers_requests(sidecar)), creations(sidecar)) == (3 + 3, [["payments"]])
+
+
+@in_simulated_time
+async def test_pipelined_requests_for_unrelated_topics_get_complete_responses(network):
+    async with running(network, JAVA) as (sidecar, topics, admin, producer):
+        await begin_slow_deletion(sidecar, admin, "orders")
+        await producer.send(b"".join(metadata("orders", f"new{number}") + FETCH for number in range(5)))
+        await wait(1.5)
+        assert [b"orders" in response for response in producer.responses[4:]] == [True, False] * 5
+        assert sorted(topics.ids) == [f"new{number}" for number in range(5)]
+
+
+@asynccontextmanager
+async def pinned(network, **settings):
+    """Yields the sidecar, its topics, an admin client, and a client whose reads can go only to broker 2."""
+    async with simulated(network, **with_logins(scram_users=("carol",)), **settings) as sidecar:
+        topics = TopicLogs(sidecar, "orders")
+        await wait(1)
+        admin, client = await sidecar.connect(1), await sidecar.connect(LEADER)
+        await admin.log_in("alice")
+        await client.log_in_with_scram()
+        await client.ask(metadata("orders", "payments"))
+        topics.creates_automatically = True
+        yield sidecar, topics, admin, client
+
+
+@in_simulated_time
+async def test_a_refresh_at_a_stuck_broker_creates_its_unrelated_topic_without_a_long_wait(network):
+    """With the write barrier, a request for a missing topic does not count as a refresh."""
+    async with pinned(network, consistency=NO_BARRIER) as (sidecar, topics, admin, producer):
+        await producer.ask(ACKS_ONE)
+        topics.stuck.add(LEADER)
+        await admin.ask(create("refunds"))
+        await begin_slow_deletion(sidecar, admin, "orders")
+        assert await asks(producer, "orders", "payments") == ([0, LEADERLESS], about(0.3, 0.01))
+        assert sorted(topics.ids) == ["payments", "refunds"]
+
+
+@in_simulated_time
+async def test_a_request_is_held_only_once(network):
+    async with pinned(network) as (sidecar, topics, admin, consumer):
+        await admin.ask(delete("orders"))
+        asked = create_task(asks(consumer, "orders"))
+        await wait(0.05)
+        # The repeated request has to wait for broker 2, and meanwhile the next deletion opens.
+        topics.stuck.add(LEADER)
+        topics.add("refunds")
+        await admin.ask(METADATA)
+        await wait(0.2)
+        await begin_slow_deletion(sidecar, admin, "orders")
+        topics.recover()
+        assert await asked == ([LEADERLESS], about(0.25))
+
+
+@pytest.mark.parametrize("later", [metadata("payments"), ALL_TOPICS], ids=["one topic", "all topics"])
+@pytest.mark.parametrize("pause_s", [0, 0.5])
+@in_simulated_time
+async def test_a_held_response_does_not_delay_a_later_read_of_unrelated_topics(network, later, pause_s):
+    async with running(network) as (sidecar, topics, admin, client):
+        topics.add("payments")
+        topics.recover()
+        await begin_slow_deletion(sidecar, admin, "orders")
+        await client.send(metadata("orders"))
+        await wait(pause_s)
+        await client.send(later)
+        await wait(0.06)
+        assert ([b"payments" in each for each in client.responses[4:]], list(topics.ids)) == (
+            [False, True],
+            ["payments"],
+        )
+
+
+@pytest.mark.parametrize("names", [["orders"], ["orders", "refunds"]], ids=["held", "split"])
+@in_simulated_time
+async def test_a_request_is_not_repeated_behind_a_write_that_was_too_large_to_queue(network, names):
+    async with running(network) as (sidecar, topics, admin, client):
+        topics.recover()
+        await admin.ask(delete("orders"))
+        delay(sidecar.brokers[1], ApiKey.METADATA, 0.02)
+        topic = {"name": "payments", "configs": [{"name": "padding", "value": "x" * 1000}] * (GATED_BYTES_MAX // 1000)}
+        await client.send(metadata(*names) + request(ApiKey.CREATE_TOPICS, 7, 21, {"topics": [topic]}))
+        await wait(5)
+        assert (len(client.responses), len(consumers_requests(sidecar)), list(topics.ids)) == (6, 3 + 1, ["payments"])
