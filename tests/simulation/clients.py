@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation import (
     barrier_invariants,
+    deletion_invariants,
     freshness_invariants,
     order_invariants,
     state_invariants,
@@ -157,6 +158,7 @@ class Client:
         note = Note(self, planned, self._count, driver.world.log.committed, driver.world.generation)
         request = request_of(note)
         self.expected.append(note)
+        driver.undeleted.record_request(note)
         if request.kind is Kind.PLAIN:
             order_invariants.nothing_overtakes_a_waiting_write(self, note)
             uses = driver.core.gate.uses
@@ -232,6 +234,7 @@ class Client:
         self.expected.popleft()
         if note.response is not None:
             freshness_invariants.reads_of_a_client_never_go_back(self, exchange, note, note.response)
+            deletion_invariants.a_read_creates_its_unrelated_topic(exchange, note)
         if note.writes and note.response is not None:
             self.see(exchange, seen_in(exchange, note.response))
         if note.writes and note.is_acknowledged and note.generation == self.driver.world.generation:

@@ -52,8 +52,8 @@ OUTAGE_AFTER_WRITE = OUTAGE | {"outage_follows_write": True, "refused": "never",
 STUCK = {"stuck_ms": 1200.0, "duration_ms": 2000.0, "brokers": 3, "wait_timeout_ms": 400, "noop_ms": 80.0}
 """Changes of a scenario: one broker's metadata stands still, and an operator's tool asks each broker about itself."""
 
-RESETS = {"resets_topics": True, "names": 1, "requests": 30}
-"""Changes of a scenario with state: clients delete and create one topic, which each Metadata request may create too."""
+RESETS = {"resets_topics": True, "names": 1, "requests": 50}
+"""Changes of a scenario with state: clients delete and create one topic, which Metadata requests may create too."""
 
 FAST_READS = {
     "fast_path": True,

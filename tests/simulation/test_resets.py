@@ -24,4 +24,5 @@ def test_no_seed_breaks_an_invariant():
             raise
         counts += world.counts
     assert counts["wait for a deletion proven"] > SEEDS // 2
+    assert counts["sent for unrelated topics"] > SEEDS // 2
     assert all(counts[f"wait for a deletion {outcome}"] for outcome in ("stalled", "given_up", "client_left"))

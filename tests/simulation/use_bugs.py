@@ -119,3 +119,40 @@ def _no_head_start(patch):
 )
 def _repeated_behind_write(patch):
     patch.setattr(HeldRecreation, "on_stall", lambda self: None)
+
+
+@bug("own", "a failed deletion outlasts a creation", Kind.CALM, RECREATES, first_seed=STATE_SEEDS, **RESETS)
+def _outlasts_creation(patch):
+    write_arrived = OpenDeletions.write_arrived
+
+    def keeping(self, write):
+        before = set(self._undeleted)
+        write_arrived(self, write)
+        self._undeleted |= before
+
+    patch.setattr(OpenDeletions, "write_arrived", keeping)
+
+
+WAITS = "unrelated_topics_never_wait_for_a_deletion"
+
+
+@bug("own", "a request that names unrelated topics is held", Kind.CALM, WAITS, first_seed=STATE_SEEDS, **RESETS)
+def _mixed_held(patch):
+    patch.setattr(OpenDeletions, "_may_name_unrelated_topics", lambda self, request: False)
+
+
+@bug("own", "a read of unrelated topics waits behind a held one", Kind.LAG, WAITS, first_seed=STATE_SEEDS, **RESETS)
+def _behind_held(patch):
+    patch.setattr(OpenDeletions, "read_answered", lambda self, read: None)
+
+
+@bug(
+    "own",
+    "a deletion keeps a request from creating its other topics",
+    Kind.CALM,
+    "a_read_creates_its_unrelated_topic",
+    first_seed=STATE_SEEDS,
+    **RESETS,
+)
+def _not_split(patch):
+    patch.setattr(OpenDeletions, "repeat_for_unrelated_topics", lambda self, exchange, errors: False)

@@ -7,30 +7,8 @@ from tests.simulation.requests import RECREATED, note_of
 from tests.simulation.state_invariants import promised_lack
 from tests.simulation.trace import Violation
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.sessions.levels import Level
-
-HEAD_START_MS = 100
-
-
-class Undeleted:
-    """The topics for which one sidecar has seen a DeleteTopics that has deleted nothing, with the first such note."""
-
-    CODES = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.POLICY_VIOLATION)
-
-    def __init__(self):
-        self._first = {}
-
-    def record_response(self, note):
-        change = note.planned.change
-        if change is not None and change.api_key is ApiKey.DELETE_TOPICS and note.response.error_code in self.CODES:
-            self._first = dict.fromkeys(change.names, note) | self._first
-
-    def is_retry(self, note):
-        """Returns whether all topics of a deletion have failed before, and the deletion has deleted nothing so far."""
-        has_failed = all(self._first.get(name, note) is not note for name in note.planned.change.names)
-        return has_failed and (note.response is None or note.response.error_code in self.CODES)
 
 
 class Acknowledged:
@@ -97,11 +75,14 @@ def running_clients_are_not_held(client):
 
 
 def reads_show_the_writes_of_all_sessions(driver, exchange, response):
-    """A new client's proven read shows what any client was told before, unless it has waited for the whole timeout."""
+    """A new client's proven read shows what any client was told before, unless it has waited for the whole timeout.
+
+    That is not promised for a read that names its topics, because the writes may concern other topics.
+    """
     note, scenario = note_of(exchange), driver.world.scenario
     is_promised = note.decision in ("forward", "route") and not (note.without_head or note.client.has_produced)
     in_time = driver.clock.now_ms < note.arrived_ms + scenario.wait_timeout_ms
-    is_checked = is_promised and in_time and scenario.level is not Level.EVENTUAL
+    is_checked = is_promised and in_time and scenario.level is not Level.EVENTUAL and note.planned.topics is None
     is_same = _promised(driver, note.acknowledged).get(response.process.node_id) is response.process
     if is_checked and is_same and response.visible < note.acknowledged:
         raise Violation("reads_show_the_writes_of_all_sessions", f"{note}: {response.visible} < {note.acknowledged}")
@@ -119,22 +100,6 @@ def no_broker_has_the_former_topic(driver, note):
         driver.world.counts["recreations checked"] += deleted >= 0
         if process.visible < deleted:
             raise Violation("no_broker_has_the_former_topic", f"{note}: broker {node_id} lacks {deleted}")
-
-
-def no_read_creates_a_topic_that_is_being_deleted(driver, read):
-    """A Metadata request is sent with automatic creation off while a client waits for its DeleteTopics response, and
-    for the head start after that. Every simulated Metadata request names all topics.
-
-    A deletion is exempt if an earlier one for its topics has deleted nothing, until it is known to have deleted more.
-    """
-    waiting = [note for client in driver.clients.values() for note in client.expected]
-    for note in (*waiting, *driver.acknowledged.changes):
-        if note.planned.change is not None and note.planned.api_key is ApiKey.DELETE_TOPICS:
-            if driver.undeleted.is_retry(note):
-                continue
-            is_awaited = note in waiting and (note.answered_ms is None or note is note.client.expected[0])
-            if is_awaited or not note.has_waited(HEAD_START_MS):
-                raise Violation("no_read_creates_a_topic_that_is_being_deleted", f"{read} during {note}")
 
 
 def a_repeated_read_shows_its_topics(driver, exchange, response):

@@ -7,7 +7,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from tests.simulation import invariants, use_invariants
+from tests.simulation import deletion_invariants, invariants
 from tests.simulation.application import Application, Plan
 from tests.simulation.brokers import Node, Process
 from tests.simulation.clock import Clock
@@ -330,7 +330,10 @@ class World:
         planned = note_of(exchange).planned
         is_first_try = not (exchange.is_repeated or exchange.is_creation_withheld)
         if planned.may_create and not read_only:
-            use_invariants.no_read_creates_a_topic_that_is_being_deleted(self.driver, note_of(exchange))
+            note = note_of(exchange)
+            topics = exchange.only_topics or note.topics
+            deletion_invariants.no_read_creates_a_topic_that_is_being_deleted(self.driver, note, topics)
+            note.creatable.update(topics)
 
         def work(process: Process, then: Then) -> None:
             def written(error_code: ErrorCode, offset: int) -> None:

@@ -9,7 +9,7 @@ from random import Random
 
 from tests.simulation.changes import CONFIGS, Change
 from tests.simulation.images import ACL, TOPIC, USER, Entry
-from tests.simulation.requests import WRITES, PlannedRequest
+from tests.simulation.requests import KEPT, RESET, WRITES, PlannedRequest
 from tests.simulation.write_errors import NOT_COMMITTED, TIMEOUT_MS, Writes
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -17,6 +17,15 @@ from tidegate.codec.error_codes import ErrorCode
 _DELETIONS = {TOPIC: ApiKey.DELETE_TOPICS, ACL: ApiKey.DELETE_ACLS, USER: ApiKey.ALTER_USER_SCRAM_CREDENTIALS}
 _CREATIONS = {TOPIC: ApiKey.CREATE_TOPICS, ACL: ApiKey.CREATE_ACLS, USER: ApiKey.ALTER_USER_SCRAM_CREDENTIALS}
 _SALT = b"the salt that is kept"
+_METADATA_TOPICS = (
+    *[((RESET,), False)] * 30,
+    *[((RESET,), True)] * 3,
+    ((RESET, KEPT), False),
+    ((KEPT,), False),
+    ((), True),
+    (None, True),
+)
+"""The values of `PlannedRequest.topics` and `PlannedRequest.missing` while clients reset a topic."""
 
 
 class Writers(Writes):
@@ -53,8 +62,10 @@ class Writers(Writes):
         """Returns a `Change` in place of every write, and of some other requests."""
         if planned.change is not None or planned.api_key is ApiKey.ALTER_CONFIGS:
             return planned
-        if planned.api_key is ApiKey.METADATA and self._world.scenario.resets_topics and not self._world.healed:
-            return replace(planned, may_create=True)
+        is_lookup = planned.api_key in (ApiKey.METADATA, ApiKey.DESCRIBE_ACLS)
+        if is_lookup and self._world.scenario.resets_topics and not self._world.healed:
+            topics, missing = self._random.choice(_METADATA_TOPICS)
+            return replace(planned, api_key=ApiKey.METADATA, may_create=True, topics=topics, missing=missing)
         if planned.api_key not in WRITES and (self._world.healed or self._random.random() < 0.6):
             return planned
         change = self._draw()
