@@ -23,8 +23,8 @@ from tidegate.config.files import Source, file_error, read_text, read_unmarked, 
 from tidegate.config.home import expand_home
 from tidegate.config.keys import key_at
 from tidegate.config.origin import Interface, Origin
-from tidegate.config.rules import NEEDS_ADVERTISED_HOST, NEEDS_SIDECAR_IDENTITY, leads_to
-from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
+from tidegate.config.rules import NEEDS_ADVERTISED_HOST, NEEDS_SIDECAR_IDENTITY
+from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Section, SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
 
@@ -37,13 +37,6 @@ log = logging.getLogger("tidegate.config")
 
 Model = TypeVar("Model", bound=BaseModel)
 
-_PREFER_FILE_BROKERS: Final = "TIDEGATE_PREFER_FILE_BROKERS"
-"""An environment variable that makes the bootstrap servers in `cluster.command_config` override
-`cluster.bootstrap_servers`.
-
-The Helm chart sets the variable if `cluster.bootstrap_servers` has only the chart's default, because Helm cannot read
-the file. This is not a configuration key, because an older image rejects unknown keys.
-"""
 _ADMIN_BOTH_FAMILIES: Final = "TIDEGATE_ADMIN_BOTH_FAMILIES"
 """An environment variable that makes the sidecar replace `0.0.0.0` in `admin.bind` with `[::]`, to listen on both IPv4
 and IPv6.
@@ -51,7 +44,6 @@ and IPv6.
 The Helm chart sets the variable if `admin.bind` has only the chart's default. The chart cannot write `[::]` itself,
 because an image up to 0.7.0 would then not listen on IPv4, and an image digest does not reveal the version.
 """
-_ADDRESS_KEYS: Final = ("bind", "advertised_host", "node_ports")
 _PATHS_AS_TEXT: Final = (
     ("cluster", "security", "sasl", "kerberos_ticket_cache"),
     ("cluster", "security", "sasl", "token_command", 0),
@@ -68,6 +60,10 @@ _ADD_IDENTITY: Final = (
 _WILDCARD_LISTEN: Final = (
     "is a wildcard address, which clients cannot be sent to. Give an address that they can connect to, such as "
     "127.0.0.1, or use --config with a file that sets the listener's `bind` and `advertised_host`"
+)
+_OVERRIDES_FILE: Final = (
+    "would get the login from cluster.command_config, because TIDEGATE_PREFER_FILE_BROKERS has no effect. Use the Helm "
+    "chart of this version, or remove both this key and the variable"
 )
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
@@ -190,12 +186,7 @@ def read_command_config(path: str | Path, *, interface: Interface = "options") -
 
 
 def _from_properties(
-    path: str | Path,
-    content: bytes,
-    interface: Interface = "config",
-    *,
-    is_check: bool = False,
-    has_default_brokers: bool = False,
+    path: str | Path, content: bytes, interface: Interface = "config", *, is_check: bool = False
 ) -> dict[str, Any] | None:
     """Translate a Kafka client's properties file into keys of the configuration section `cluster`, and return these
     keys as a dict. Return None if the file seems to be Tidegate's own YAML configuration instead.
@@ -203,14 +194,12 @@ def _from_properties(
     Args:
         is_check: the user has asked to check the file. Then warn of every unused security protocol in the file, even
             if there is a good reason why it is unused, and refuse a file that sets neither brokers nor a protocol.
-        has_default_brokers: the Helm chart's default brokers apply if the file names none. Then refuse a blank
-            `bootstrap.servers`, because the file's password is meant for other brokers.
 
     Raises:
         ConfigError: the file is invalid, or looks like an application's configuration.
     """
     # Imported here, so that a sidecar without a properties file starts sooner.
-    from tidegate.config.clients.client_settings import cluster_keys, nothing_found, refuse_blank_servers
+    from tidegate.config.clients.client_settings import cluster_keys, nothing_found
     from tidegate.config.clients.file_kinds import are_properties, client_properties
     from tidegate.config.clients.unused_protocols import warn_of_unused_protocols
 
@@ -218,8 +207,6 @@ def _from_properties(
         return None
     properties = client_properties(content, path)
     keys = cluster_keys(properties, system_properties())
-    if has_default_brokers and "bootstrap_servers" not in keys:
-        refuse_blank_servers(properties)
     # If the file's brokers or protocol were found, any other protocol in the file is probably for a second cluster.
     is_understood = "bootstrap_servers" in keys or "security.protocol" in properties
     if keys["security"].protocol == "PLAINTEXT" and (is_check or not is_understood):
@@ -239,19 +226,12 @@ def _with_command_config(document: Document) -> Any:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
             if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
-            prefers_file = os.environ.get(_PREFER_FILE_BROKERS) == "true"
-            keys = _from_properties(path, read_unmarked(path), has_default_brokers=prefers_file)
+            if cluster.get("bootstrap_servers") and os.environ.get("TIDEGATE_PREFER_FILE_BROKERS") == "true":
+                raise ConfigError([document.fault(("cluster", "bootstrap_servers"), _OVERRIDES_FILE)])
+            keys = _from_properties(path, read_unmarked(path))
             if keys is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
-            merged: dict[Any, Any] = {**keys, **cluster, "command_config": path}
-            if prefers_file:
-                # A file that the application uses too might name the sidecar as its bootstrap server. Skip such
-                # addresses.
-                listeners = _listener_addresses(sections.get("listeners"))
-                named = keys.get("bootstrap_servers", ())
-                if brokers := [each for each in named if not any(leads_to(each, own) for own in listeners)]:
-                    merged["bootstrap_servers"] = brokers
-            return {**sections, "cluster": merged}
+            return {**sections, "cluster": {**keys, **cluster, "command_config": path}}
         case other:
             return other
 
@@ -265,21 +245,6 @@ def _with_both_families(tree: Any) -> Any:
             return {**tree, "admin": {**admin, "bind": re.sub(r"^0\.0\.0\.0:", "[::]:", bind)}}
         case other:
             return other
-
-
-def _listener_addresses(sections: object) -> list[Listener]:
-    """Return a `Listener` object for each entry of `sections`, which is the parsed value of the configuration key
-    `listeners`. Only the addresses and ports of each entry are read.
-
-    Invalid listeners are skipped, because the validation of the whole document reports them.
-    """
-    listeners = []
-    for section in sections if isinstance(sections, list) else [None]:
-        keys = section if isinstance(section, dict) else {}
-        listener, _ = validate(Listener, {key: keys[key] for key in keys.keys() & _ADDRESS_KEYS})
-        if listener is not None:
-            listeners.append(listener)
-    return listeners
 
 
 def _command_cluster(document: Document) -> tuple[Section, str]:

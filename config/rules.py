@@ -298,17 +298,3 @@ def _is_own_port(server: HostPort, listener: Listener) -> bool:
     return server.host == listener.bind.host and (
         server.port == listener.bind.port or server.port in listener.node_ports
     )
-
-
-def leads_to(server: HostPort, listener: Listener) -> bool:
-    """Whether a client on the sidecar's machine would reach `listener` by connecting to the address `server`.
-
-    The usual spellings of a host are recognised, such as `localhost` for `127.0.0.1`.
-    """
-    bind = listener.bind
-    server = server.normalized()
-    if server.port != bind.port and server.port not in listener.node_ports:
-        return False
-    if server.is_loopback or server.is_wildcard:
-        return (bind.is_loopback or bind.is_wildcard) and may_collide(server.host, bind.host)
-    return server.host in (bind.normalized().host, (listener.advertised_host or "").lower())

@@ -77,13 +77,6 @@ def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | 
         return keys
 
 
-def refuse_blank_servers(properties: Mapping[str, Property]) -> None:
-    """Raise `ConfigError` if the properties have a key for the brokers. Call this only if they name no brokers."""
-    if blank := next((properties[key] for key in SERVERS if key in properties), None):
-        reason = "is blank, or its variable is empty; name the brokers, or remove the line to use the chart's default"
-        raise ConfigError([blank.fault(reason)])
-
-
 def nothing_found(properties: Mapping[str, Property], name: str) -> ConfigError:
     """Return the error for the file `name`, whose `properties` set neither brokers nor a security protocol. The error
     points to a line that looks like `bootstrap.servers`, if there is one.

@@ -35,9 +35,7 @@ data:
   sidecar.yaml: |
     admin:
       bind: 0.0.0.0:9464
-    cluster:
-      bootstrap_servers:
-      - kafka-bootstrap.kafka:9092
+    cluster: {}
     limits:
       drain_timeout_ms: 10000
 

@@ -5,8 +5,8 @@ image: tidegate
 # If `state_file` or `logging.audit_file` is in /var/lib/tidegate, the chart mounts an emptyDir for that folder.
 config:
   cluster:
-    # A list of brokers, or `auto`. With `auto`, the sidecar uses the brokers in the file `command_config`. If there are
-    # none, it uses kafka-bootstrap.kafka:9092.
+    # A list of brokers, or `auto`. With `auto`, the sidecar uses the brokers in the file `command_config`. The sidecar
+    # does not start without brokers.
     bootstrap_servers: auto
   limits:
     drain_timeout_ms: 10000
@@ -80,8 +80,9 @@ networkPolicy:
   # covers only IPv4 or only IPv6.
   kafkaNamespace: ""
   kafkaCidrs: []
-  # The brokers' ports, in addition to the ports in `config.cluster.bootstrap_servers`. If only `command_config` names
-  # the brokers, the default is 9092, 9093, 9094, 9096 and 9098. For an OAuth token endpoint, add a rule to `egress`.
+  # The brokers' ports, in addition to the ports in `config.cluster.bootstrap_servers` (9092 for `auto`). If only
+  # `command_config` names the brokers, the default is 9092, 9093, 9094, 9096 and 9098. For an OAuth token endpoint, add
+  # a rule to `egress`.
   kafkaPorts: []
   # DNS servers outside the namespaces `kube-system` and `openshift-dns`, such as 169.254.20.10/32 for NodeLocal
   # DNSCache. If the list is empty, the policy allows port 53 at every address.

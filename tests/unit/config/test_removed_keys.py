@@ -32,3 +32,12 @@ def test_wildcard_on_the_command_line_names_the_way_out():
 def test_admin_token_of_the_backend_is_refused():
     with pytest.raises(ConfigError, match=r"admin\.token_file: unknown key"):
         parse_backend("nodes: []\nadmin: {token_file: null}", "f")
+
+
+def test_a_pod_that_prefers_the_files_brokers_never_gets_others(tmp_path, monkeypatch):
+    monkeypatch.setenv("TIDEGATE_PREFER_FILE_BROKERS", "true")
+    (file := tmp_path / "client.properties").write_text("bootstrap.servers=of-file:9092")
+    text = f"cluster:\n  command_config: {file}\n"
+    assert list(map(str, parse_sidecar(text, "f").cluster.bootstrap_servers)) == ["of-file:9092"]
+    with pytest.raises(ConfigError, match=r"^f:3: cluster\.bootstrap_servers: .*TIDEGATE_PREFER_FILE_BROKERS"):
+        parse_sidecar(f"{text}  bootstrap_servers: [of-chart:9092]", "f")

@@ -1,5 +1,5 @@
-# Recorded from chart 0.14.0. Kubernetes cannot change the template of an existing Job, so a change of these texts
-# would make `helm upgrade` fail.
+# Kubernetes cannot change the template of an existing Job. So a change of these texts makes `helm upgrade` fail, and
+# needs an upgrade step.
 - values: {}
   container: |-
     name: tidegate
@@ -63,8 +63,6 @@
     restartPolicy: Always
     args: [run, --config, /etc/tidegate/sidecar.yaml]
     env:
-      - name: TIDEGATE_PREFER_FILE_BROKERS
-        value: "true"
       - name: NAME
         value: "1234"
     envFrom:

@@ -39,9 +39,21 @@ def manifests(text: str | None = None) -> dict[str, Any]:
     return {document["kind"]: document for document in documents if document}
 
 
+def configuration_text(found: dict[str, Any]) -> str:
+    return configuration_in(found["Deployment"]["spec"]["template"], [found["ConfigMap"]])
+
+
+def with_brokers(text: str) -> str:
+    """Returns a configuration with the brokers that every user must name, if it has no source of brokers."""
+    tree = yaml.safe_load(text)
+    if not tree["cluster"].keys() & {"bootstrap_servers", "command_config"}:
+        return yaml.safe_dump(tree | {"cluster": tree["cluster"] | {"bootstrap_servers": ["kafka:9092"]}})
+    return text
+
+
 def configured(found: dict[str, Any]) -> SidecarConfig:
-    """Returns the configuration of the Deployment's sidecar."""
-    return parse_sidecar(configuration_in(found["Deployment"]["spec"]["template"], [found["ConfigMap"]]), "chart", {})
+    """Returns the configuration of the Deployment's sidecar, completed by `with_brokers`."""
+    return parse_sidecar(with_brokers(configuration_text(found)), "chart", {})
 
 
 def rendered(folder, values, *options, chart=CHART):
@@ -61,7 +73,7 @@ def notes(folder, values):
 def admin_bind(sidecar, text):
     """Returns `admin.bind` in a container with this configuration."""
     with patch.dict(os.environ, {each["name"]: each["value"] for each in sidecar.get("env", ())}):
-        return str(parse_sidecar(text, "pod", {}).admin.bind)
+        return str(parse_sidecar(with_brokers(text), "pod", {}).admin.bind)
 
 
 def pod(found: dict[str, Any]) -> Any:

@@ -6,7 +6,19 @@ import pytest
 import yaml
 
 from tests.support.charts import CHART, RELOADING_DEPLOYMENT, configuration_in, names_everywhere, names_in, parent_chart
-from tests.unit.deploy.manifests import VERSIONS, admin_bind, configured, helm, manifests, notes, pod, rendered
+from tests.unit.deploy.manifests import (
+    VERSIONS,
+    admin_bind,
+    configuration_text,
+    configured,
+    helm,
+    manifests,
+    notes,
+    pod,
+    rendered,
+)
+from tidegate.config.faults import ConfigError
+from tidegate.config.load import parse_sidecar
 
 pytestmark = pytest.mark.ci
 
@@ -151,7 +163,6 @@ def test_the_pod_monitor_sends_the_admin_token_if_its_secret_is_certain(file, se
     assert endpoint.get("authorization") == (sent and {"credentials": sent})
 
 
-DEFAULT_BROKER = "kafka-bootstrap.kafka:9092"
 WITH_BROKERS = "bootstrap.servers=of-file:9096"
 SIDECAR = {"name": "KAFKA_BOOTSTRAP_SERVERS", "value": "127.0.0.1:19092"}
 OVERRIDE = {"name": "KAFKA_BOOTSTRAP_SERVERS", "value": "localhost:19092"}
@@ -253,8 +264,8 @@ def test_application_has_one_name():
     [
         (WITH_BROKERS, {}, {}, "of-file:9096", [9092, 9093, 9094, 9096, 9098]),
         (WITH_BROKERS, {}, {"kafkaPorts": [9096]}, "of-file:9096", [9092, 9096]),
-        (WITH_BROKERS, {"bootstrap_servers": [DEFAULT_BROKER]}, {}, DEFAULT_BROKER, [9092]),
-        ("security.protocol=SSL", {}, {"kafkaPorts": [9096]}, DEFAULT_BROKER, [9092, 9096]),
+        (WITH_BROKERS, {"bootstrap_servers": ["of-values:9094"]}, {}, "of-values:9094", [9094]),
+        ("security.protocol=SSL", {"bootstrap_servers": ["of-values:9094"]}, {}, "of-values:9094", [9094]),
     ],
 )
 def test_brokers_of_command_config(line, keys, policy, broker, ports, tmp_path, monkeypatch):
@@ -268,6 +279,42 @@ def test_brokers_of_command_config(line, keys, policy, broker, ports, tmp_path, 
         monkeypatch.setenv(variable["name"], variable["value"])
     assert list(map(str, configured(found).cluster.bootstrap_servers)) == [broker]
     assert found["NetworkPolicy"]["spec"]["egress"][0] == {"ports": [{"port": port} for port in ports]}
+
+
+def assert_brokers_are_required(found, monkeypatch):
+    for variable in pod(found)["initContainers"][0].get("env", ()):
+        monkeypatch.setenv(variable["name"], variable["value"])
+    with pytest.raises(ConfigError, match=r"cluster\.bootstrap_servers: required"):
+        parse_sidecar(configuration_text(found), "chart")
+
+
+@pytest.mark.parametrize(
+    "line", ["", "bootstrap.servers=", "bootstrap-servers=of-file:9096", "BOOTSTRAP_SERVERS=of-file:9096"]
+)
+def test_a_file_without_brokers_gets_none_from_the_chart(line, tmp_path, monkeypatch):
+    file = tmp_path / "client.properties"
+    file.write_text(f"{line}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=ann\nsasl.password=a")
+    assert_brokers_are_required(rendered(tmp_path, {"config": {"cluster": {"command_config": str(file)}}}), monkeypatch)
+
+
+OWN_LOGIN = {"protocol": "SASL_SSL", "sasl": {"mechanism": "PLAIN", "username": "ann", "password_file": "/password"}}
+
+
+@pytest.mark.parametrize("cluster", [{}, {"security": OWN_LOGIN}], ids=["the application's login", "the sidecar's"])
+def test_values_without_brokers_get_none_from_the_chart(cluster, tmp_path, monkeypatch):
+    values = {"config": {"cluster": cluster}}
+    assert_brokers_are_required(rendered(tmp_path, values), monkeypatch)
+    assert "will not start without brokers" in notes(tmp_path, values)
+
+
+def test_the_plain_manifests_have_no_brokers(monkeypatch):
+    assert_brokers_are_required(manifests(), monkeypatch)
+
+
+def test_a_configuration_from_a_secret_needs_no_brokers_in_the_values(tmp_path):
+    values = {"secrets": [{"name": "conf", "items": [{"key": "a", "path": "sidecar.yaml"}]}]}
+    assert rendered(tmp_path, values)["NetworkPolicy"]["spec"]["egress"][0] == {"ports": [{"port": 9092}]}
+    assert "WARNING" not in notes(tmp_path, values)
 
 
 def test_dns_on_the_node(tmp_path):

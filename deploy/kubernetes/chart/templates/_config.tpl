@@ -4,7 +4,7 @@
 {{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}
 {{- $cluster := $config.cluster | default dict }}
 {{- if eq (toString $cluster.bootstrap_servers) "auto" }}
-{{- $_ := set $cluster "bootstrap_servers" (list "kafka-bootstrap.kafka:9092") }}
+{{- $_ := unset $cluster "bootstrap_servers" }}
 {{- end }}
 {{- toYaml $config }}
 {{- end }}
@@ -45,12 +45,6 @@ a listener's index. If it has conditions in `ifAny`, one of these other keys mus
 {{- else }}
 {{- $_ := set $values $path $value }}
 {{- end }}
-{{- end }}
-
-{{- /* Whether the brokers in the file `command_config` take precedence. The chart's default brokers then apply only if that file names none. */ -}}
-{{- define "tidegate.prefersFileBrokers" -}}
-{{- $cluster := .Values.config.cluster | default dict }}
-{{- if and $cluster.command_config (eq (toString $cluster.bootstrap_servers) "auto") }}true{{ end }}
 {{- end }}
 
 {{- /* Returns a value as text, and replaces each `${NAME:-default}` with its default, because Helm cannot see the sidecar's variables. */ -}}

@@ -46,15 +46,17 @@ tidegate/deployment: "true"
 {{- /* Helm cannot read the brokers' ports from a file in a Secret. */ -}}
 {{- define "tidegate.guessesKafkaPorts" -}}
 {{- $cluster := (include "tidegate.config" . | fromYaml).cluster | default dict }}
-{{- $areInFile := or (include "tidegate.prefersFileBrokers" .) (not $cluster.bootstrap_servers) }}
-{{- if and $cluster.command_config $areInFile (not .Values.networkPolicy.kafkaPorts) }}true{{ end }}
+{{- if and $cluster.command_config (not $cluster.bootstrap_servers) (not .Values.networkPolicy.kafkaPorts) }}true{{ end }}
 {{- end }}
 
-{{- /* `bootstrap_servers` is a list or a text with commas, and an address may lack its port, or have it in a variable. */ -}}
+{{- /*
+`bootstrap_servers` is a list or a text with commas, and an address may lack its port, or have it in a variable. The value
+`auto` has no port either, so it allows Kafka's default port.
+*/ -}}
 {{- define "tidegate.kafkaPorts" -}}
 {{- $ports := list }}
 {{- if include "tidegate.guessesKafkaPorts" . }}{{ $ports = list "9092" "9093" "9094" "9096" "9098" }}{{ end }}
-{{- range (include "tidegate.config" . | fromYaml).cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
+{{- range .Values.config.cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
 {{- if not (hasSuffix "}" .) }}
 {{- $ports = append $ports (regexFind ":[0-9]+$" . | trimPrefix ":" | default "9092") }}
 {{- end }}

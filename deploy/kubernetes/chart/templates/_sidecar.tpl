@@ -25,9 +25,6 @@ args: [run, --config, /etc/tidegate/sidecar.yaml]
 {{- if not (or (.Values.config.admin | default dict).bind (contains "TIDEGATE_ADMIN_BOTH_FAMILIES" (toJson $env))) }}
 {{- $env = prepend $env (dict "name" "TIDEGATE_ADMIN_BOTH_FAMILIES" "value" "true") }}
 {{- end }}
-{{- if include "tidegate.prefersFileBrokers" . }}
-{{- $env = prepend $env (dict "name" "TIDEGATE_PREFER_FILE_BROKERS" "value" "true") }}
-{{- end }}
 {{- with $env }}
 env:
   {{- toYaml . | nindent 2 }}

@@ -197,26 +197,6 @@ def listening():
             server.accept()
 
 
-@pytest.mark.parametrize(
-    ("named", "listeners", "expected"),
-    [
-        ("127.0.0.1:19092", "", "default:9092"),
-        ("localhost:19092", "", "default:9092"),
-        ("127.0.0.1:19101", "listeners:", "default:9092"),
-        ("localhost:29092", "listeners: [{bind: '0.0.0.0:29092', advertised_host: pod}]", "default:9092"),
-        ("pod:29092", "listeners: [{bind: '0.0.0.0:29092', advertised_host: pod}]", "default:9092"),
-        ("localhost:19092,kafka:9092", "", "kafka:9092"),
-        ("kafka:19092", "", "kafka:19092"),
-        ("localhost:19092", "listeners: [{bind: '127.0.0.1:29092'}]", "localhost:19092"),
-    ],
-)
-def test_preferred_file_names_the_sidecar(monkeypatch, named, listeners, expected):
-    monkeypatch.setenv("TIDEGATE_PREFER_FILE_BROKERS", "true")
-    file = saved("client.properties", f"bootstrap.servers={named}")
-    config = parse_sidecar(f"cluster: {{bootstrap_servers: default, command_config: {file}}}\n{listeners}", "f")
-    assert list(map(str, config.cluster.bootstrap_servers)) == [expected]
-
-
 PROVIDER = (
     "config.providers=env\nconfig.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n"
 )
@@ -229,18 +209,10 @@ JAAS = 'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule
     "line",
     ["bootstrap.servers=", "bootstrap.servers = \t", "metadata.broker.list=", "bootstrap.servers=${env:BROKERS}"],
 )
-def test_blank_brokers_do_not_select_the_charts_default(monkeypatch, line):
+def test_blank_brokers_leave_those_that_the_user_has_named(monkeypatch, line):
     monkeypatch.setenv("BROKERS", "")
     file = saved("client.properties", f"{line}\n{LOGIN}{PROVIDER}")
-    assert list(map(str, by_key(file).cluster.bootstrap_servers)) == ["broker:9092"], "brokers that the user has named"
-    monkeypatch.setenv("TIDEGATE_PREFER_FILE_BROKERS", "true")
-    (fault,) = error_of(by_key, file).faults
-    assert (fault.name, fault.line, fault.reason.startswith("is blank")) == (file, 1, True)
-
-
-def test_missing_brokers_select_the_charts_default(monkeypatch):
-    monkeypatch.setenv("TIDEGATE_PREFER_FILE_BROKERS", "true")
-    assert list(map(str, by_key(saved("client.properties", LOGIN)).cluster.bootstrap_servers)) == ["broker:9092"]
+    assert list(map(str, by_key(file).cluster.bootstrap_servers)) == ["broker:9092"]
 
 
 @pytest.mark.parametrize("load", [load_any, by_key])
