@@ -43,7 +43,6 @@ def http_server(responses: dict[str, Any], token: str | None = None, status: int
                 self.send_header("Content-Length", "0")
                 self.end_headers()
                 return
-            # Like an older sidecar, the server ignores a query that it does not know.
             path = self.path if self.path in responses else self.path.partition("?")[0]
             response = responses.get(path, {"error": "no such path"})
             body = response if isinstance(response, bytes) else json.dumps(response).encode()

@@ -1,4 +1,4 @@
-"""`--require-guarantee` with fake sidecars and brokers: usage, older sidecars, and the moments after a start."""
+"""`--require-guarantee` with fake sidecars and brokers: usage, exit codes, and the moments after a start."""
 
 import asyncio
 import json
@@ -23,6 +23,12 @@ pytestmark = pytest.mark.usefixtures("patient")
 
 FULL = {"ready": True, "guarantee": "full", "reasons": []}
 STARTING = {"ready": True, "guarantee": "degraded", "reasons": ["no evidence yet"]}
+
+
+def short_of_full(report):
+    """Returns what `/readyz?require_guarantee=full` reports in place of `report`."""
+    summary = f"guarantee full is required, but it is {report['guarantee']}"
+    return report | {"ready": False, "reasons": [summary, *report["reasons"]]}
 
 
 def invoke(*arguments):
@@ -50,8 +56,8 @@ def test_usage_errors(arguments, message):
         (FULL, None),
         (FULL | {"reasons": ["a certificate ends soon"]}, None),
         (FULL | {"ready": False, "reasons": ["draining"]}, "the sidecar is not ready: draining"),
-        (FULL | {"guarantee": "none", "reasons": ["a\nb", "c"]}, "it is none: a\\nb; c"),
-        (STARTING, "it is degraded: no evidence yet"),
+        (short_of_full(FULL | {"guarantee": "none", "reasons": ["a\nb", "c"]}), "it is none: a\\nb; c"),
+        (short_of_full(STARTING), "it is degraded: no evidence yet"),
     ],
 )
 def test_status_judges_by_the_document(report, fault, monkeypatch):
@@ -64,7 +70,7 @@ def test_status_judges_by_the_document(report, fault, monkeypatch):
 
 
 def test_status_waits_for_a_sidecar_that_has_just_started(monkeypatch):
-    reports = [STARTING, STARTING]
+    reports = [short_of_full(STARTING)] * 2
 
     class Responses(dict):
         def get(self, path, default=None):

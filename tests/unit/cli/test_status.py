@@ -35,10 +35,15 @@ def test_json_output(address: str) -> None:
     } | {"level": "session", "write_barrier": "auto"}
 
 
-def test_a_server_without_one_of_the_reports_is_refused():
-    with http_server({path: body for path, body in RESPONSES.items() if path != "/recent"}) as admin:
-        result = run("--admin", admin)
+@pytest.mark.parametrize("missing", ["/recent", "/summary"])
+@pytest.mark.parametrize("options", ["", "--json", "--require-guarantee full", "--json --require-guarantee full"])
+def test_a_server_without_one_of_the_reports_is_refused(missing, options):
+    reports = {path: body for path, body in RESPONSES.items() if path != missing}
+    with http_server(reports | {"/readyz": {"ready": True, "reasons": [], "guarantee": "none"}}) as admin:
+        result = run("--admin", admin, *options.split())
     assert (result.exit_code, result.stdout) == (3, "")
+    (line,) = result.stderr.splitlines()
+    assert line.startswith(f"tidegate status: {admin} has no report {missing}: ")
 
 
 def test_page_of_a_sidecar() -> None:
@@ -71,7 +76,7 @@ def test_the_table_has_the_delays_and_the_verdicts():
     ("options", "waits"), [((), True), (("--json",), True), (("--require-guarantee=full",), False)]
 )
 def test_waits_for_the_measurement_unless_a_guarantee_is_required(options, waits):
-    pending = [{"pending": True}] * 2
+    pending = [{"pending": True}] * 3
 
     class Responses(dict):
         def get(self, path, default=None):
@@ -80,13 +85,6 @@ def test_waits_for_the_measurement_unless_a_guarantee_is_required(options, waits
     with http_server(Responses(RESPONSES)) as admin:
         run("--admin", admin, *options)
     assert (not pending) == waits
-
-
-def test_the_exit_code_needs_no_summary():
-    reports = {path: body for path, body in RESPONSES.items() if path != "/summary"}
-    with http_server(reports | {"/readyz": {"ready": True, "reasons": [], "guarantee": "full"}}) as admin:
-        result = run("--admin", admin, "--require-guarantee", "full")
-    assert (result.exit_code, result.stdout.startswith("The sidecar is older than this command.")) == (0, True)
 
 
 def test_a_group_shows_its_longest_wait_and_has_no_refused_write():
