@@ -43,8 +43,7 @@ TRIAL_TIMEOUT_S: Final = 60.0
 _TRIAL: Final = "TIDEGATE_UPGRADE_TRIAL"
 """The environment variable that makes `tidegate run` act as the trial process.
 
-Its value lists the addresses of the running sidecar, in the form `HOST:PORT,...`. Other entries are skipped, because
-release 0.14.0 also sends `PORT-PORT`.
+Its value lists the addresses of the running sidecar, in the form `HOST:PORT,...`.
 """
 _BROKERS: Final = "TIDEGATE_UPGRADE_BROKERS"
 """The environment variable that passes the known brokers to the trial process and to the new version.
@@ -130,13 +129,11 @@ def inherited_brokers(config: SidecarConfig) -> list[HostPort]:
     The list is empty if the configured bootstrap servers have changed, because they may now belong to another cluster.
     """
     bootstrap, _, brokers = os.environ.pop(_BROKERS, "").partition(" ")
-    return _addresses_in(brokers) if bootstrap == _comma_separated(config.cluster.bootstrap_servers) else []
-
-
-def _addresses_in(listed: str) -> list[HostPort]:
-    """Returns the entries of a comma-separated list that have the form `HOST:PORT`."""
+    if bootstrap != _comma_separated(config.cluster.bootstrap_servers):
+        return []
     found = []
-    for entry in listed.split(","):
+    for entry in brokers.split(","):
+        # The list may be empty, and a broker may advertise an invalid address.
         with suppress(ValueError):
             found.append(HostPort.parse(entry))
     return found
@@ -243,16 +240,18 @@ def run_trial(config: SidecarConfig) -> None:
     If all checks pass, it prints the line that tells the running sidecar to go on with the upgrade.
 
     Raises:
-        StartError: a port cannot be bound, a file is a pipe, or the running sidecar is too old, or only it can connect.
+        StartError: a port cannot be bound, a file is a pipe, the variables from the running sidecar are invalid, or
+            only the running sidecar can connect.
         config.faults.ConfigError: a configured file cannot be used.
     """
-    if (needed := os.environ.get(_REACH)) is None:
-        raise StartError("the running sidecar is too old for an upgrade with SIGUSR2; restart the sidecar instead")
+    try:
+        needed, running = os.environ[_REACH], _RunningSidecar(os.environ[_TRIAL])
+    except (KeyError, ValueError) as error:
+        raise StartError("the installed version does not understand the running sidecar; restart it instead") from error
     if why := _reread_fault(config):
         raise StartError(why)
     without_audit = config.model_copy(update={"logging": config.logging.model_copy(update={"audit_file": None})})
     SecurityFiles(config, former=without_audit)
-    running = _RunningSidecar(os.environ[_TRIAL])
     binds = {f"listeners[{index}].bind": listener.bind for index, listener in enumerate(config.listeners)}
     admin = config.admin.bind
     if is_any_ipv6(admin.host) and not has_ipv6():
@@ -284,7 +283,7 @@ class _RunningSidecar:
     """
 
     def __init__(self, listed: str) -> None:
-        self.addresses = _addresses_in(listed)
+        self.addresses = [HostPort.parse(entry) for entry in listed.split(",")]
 
     def obstacle(self, address: HostPort) -> str:
         """Tries to bind ``address``. Returns the error message, or an empty string if the new version could listen

@@ -135,16 +135,19 @@ async def test_a_running_sidecar_knows_its_reach(sasl, reach):
         assert reach_of(sidecar.app.driver.core.cluster) is reach
 
 
-def test_refused_if_the_running_sidecar_does_not_tell_its_reach(monkeypatch):
-    monkeypatch.setenv("TIDEGATE_UPGRADE_TRIAL", "19092-19092")
-    with pytest.raises(StartError, match="too old for an upgrade with SIGUSR2; restart the sidecar instead"):
+@pytest.mark.parametrize(("addresses", "reach"), [("127.0.0.1:19092", None), ("19092-19092", "nothing")])
+def test_refused_if_the_running_sidecar_is_not_understood(addresses, reach, monkeypatch):
+    monkeypatch.setenv("TIDEGATE_UPGRADE_TRIAL", addresses)
+    if reach:
+        monkeypatch.setenv("TIDEGATE_UPGRADE_REACH", reach)
+    with pytest.raises(StartError, match="does not understand the running sidecar; restart it instead"):
         upgrade.run_trial(settings("127.0.0.1:1"))
 
 
 async def test_accepts_the_variables_of_the_last_release(monkeypatch, capfd):
     config = settings("127.0.0.1:1")
     bind = config.listeners[0].bind
-    monkeypatch.setenv("TIDEGATE_UPGRADE_TRIAL", f"{bind.port}-{bind.port},{bind}")
+    monkeypatch.setenv("TIDEGATE_UPGRADE_TRIAL", f"[::]:9464,{bind},[fe80::1%lo]:19100")
     monkeypatch.setenv("TIDEGATE_UPGRADE_REACH", "nothing")
     with occupied(bind.port):
         await asyncio.to_thread(upgrade.run_trial, config)
