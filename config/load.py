@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import logging
 import os
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
@@ -37,13 +36,6 @@ log = logging.getLogger("tidegate.config")
 
 Model = TypeVar("Model", bound=BaseModel)
 
-_ADMIN_BOTH_FAMILIES: Final = "TIDEGATE_ADMIN_BOTH_FAMILIES"
-"""An environment variable that makes the sidecar replace `0.0.0.0` in `admin.bind` with `[::]`, to listen on both IPv4
-and IPv6.
-
-The Helm chart sets the variable if `admin.bind` has only the chart's default. The chart cannot write `[::]` itself,
-because an image up to 0.7.0 would then not listen on IPv4, and an image digest does not reveal the version.
-"""
 _PATHS_AS_TEXT: Final = (
     ("cluster", "security", "sasl", "kerberos_ticket_cache"),
     ("cluster", "security", "sasl", "token_command", 0),
@@ -64,6 +56,10 @@ _WILDCARD_LISTEN: Final = (
 _OVERRIDES_FILE: Final = (
     "would get the login from cluster.command_config, because TIDEGATE_PREFER_FILE_BROKERS has no effect. Use the Helm "
     "chart of this version, or remove both this key and the variable"
+)
+_ONLY_IPV4: Final = (
+    "serves only IPv4, because TIDEGATE_ADMIN_BOTH_FAMILIES has no effect. Write `[::]` in place of `0.0.0.0`, and "
+    "remove the variable"
 )
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
@@ -236,17 +232,6 @@ def _with_command_config(document: Document) -> Any:
             return other
 
 
-def _with_both_families(tree: Any) -> Any:
-    """If the environment variable TIDEGATE_ADMIN_BOTH_FAMILIES is `true`, replace `0.0.0.0` with `[::]` in the key
-    `admin.bind`. Return the parsed configuration `tree`, with this change if it applies.
-    """
-    match tree:
-        case {"admin": {"bind": str(bind)} as admin} if os.environ.get(_ADMIN_BOTH_FAMILIES) == "true":
-            return {**tree, "admin": {**admin, "bind": re.sub(r"^0\.0\.0\.0:", "[::]:", bind)}}
-        case other:
-            return other
-
-
 def _command_cluster(document: Document) -> tuple[Section, str]:
     """Validate a YAML file that was passed with `--command-config`, and return the pair (cluster, prefix). `cluster` is
     the configuration section `cluster`. `prefix` names the sections under which this file has its security keys, such
@@ -351,7 +336,7 @@ def _document(text: str, name: str, environment: Mapping[str, str] | None = None
 def _parse(model: type[Model], document: Document) -> Model:
     try:
         _expand_homes(model, document)
-        return _from_document(model, document, _with_both_families(_with_command_config(document)))
+        return _from_document(model, document, _with_command_config(document))
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 
@@ -369,6 +354,8 @@ def _parse_sidecar(document: Document) -> SidecarConfig:
         # The section `cluster.security` of the YAML file is not used then.
         blanks = frozenset(at for at in blanks if at[:2] != ("cluster", "security"))
     _refuse_blanks(config, document, blanks)
+    if config.admin.bind.host == "0.0.0.0" and os.environ.get("TIDEGATE_ADMIN_BOTH_FAMILIES") == "true":  # noqa: S104
+        log.warning("%s", document.fault(("admin", "bind"), _ONLY_IPV4))
     return config
 
 

@@ -34,7 +34,7 @@ metadata:
 data:
   sidecar.yaml: |
     admin:
-      bind: 0.0.0.0:9464
+      bind: '[::]:9464'
     cluster: {}
     limits:
       drain_timeout_ms: 10000
@@ -54,7 +54,7 @@ spec:
       labels:
         app.kubernetes.io/instance: application
       annotations:
-        tidegate/restart-keys: "0d80726baec030000f6e0e4cd6d3589e0c47e3dc410009e25f871fc27c3d51d3"
+        tidegate/restart-keys: "ca0adad3542bd61f57313cbc47de8b06c055e143d4a0947466c7aa9c0ff002fc"
     spec:
       automountServiceAccountToken: false
       # The time for the application to stop, plus the sidecar's limits.drain_timeout_ms.
@@ -66,9 +66,6 @@ spec:
           image: "tidegate"
           restartPolicy: Always
           args: [run, --config, /etc/tidegate/sidecar.yaml]
-          env:
-            - name: TIDEGATE_ADMIN_BOTH_FAMILIES
-              value: "true"
           ports:
             - {name: tidegate-admin, containerPort: 9464}
           # With Kubernetes' default of one second, a busy node would restart the sidecar.

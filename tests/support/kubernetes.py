@@ -72,14 +72,18 @@ def api_server(folder: Path) -> Iterator[Mapping[str, str]]:
         }
 
 
-def request(environment: Mapping[str, str], path: str, new: object = None) -> Any:
-    """Returns the object at a path of the server, or None if there is none; with ``new``, creates that there."""
+def request(environment: Mapping[str, str], path: str, new: object = None, *, method: str = "GET") -> Any:
+    """Returns the object at a path of the server, or None if there is none; with ``new``, creates that there.
+
+    Args:
+        method: the HTTP method of a request without ``new``.
+    """
     address = environment["HELM_KUBEAPISERVER"].removeprefix("https://")
     context = ssl.create_default_context(cafile=environment["HELM_KUBECAFILE"])
     headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
     with contextlib.closing(http.client.HTTPSConnection(address, context=context)) as connection:
         if new is None:
-            connection.request("GET", path, headers=headers)
+            connection.request(method, path, headers=headers)
         else:
             connection.request("POST", f"{path}?fieldValidation=Strict", json.dumps(new), headers)
         response = connection.getresponse()

@@ -12,7 +12,6 @@ spec:
           image: tidegate
           restartPolicy: Always
           args: [run, --config, /etc/tidegate/sidecar.yaml]
-          env: [{name: TIDEGATE_ADMIN_BOTH_FAMILIES, value: "true"}]
           ports: [{name: tidegate-admin, containerPort: 9464}]
           startupProbe:
             httpGet: {path: /livez, port: tidegate-admin}

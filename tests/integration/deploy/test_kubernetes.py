@@ -167,13 +167,6 @@ def test_upgrades_keep_the_policy_of_a_dependency_until_it_is_turned_off(values,
     assert policies(cluster) == {}
 
 
-def test_a_dependency_that_has_not_recorded_its_policy_is_not_upgraded(cluster, tmp_path):
-    unrecorded = "{apiVersion: v1, kind: ConfigMap, metadata: {name: shop-tidegate}}"
-    helm(cluster, "install", "shop", parent_chart(tmp_path, {}, unrecorded, OWN_POLICY, dependency=None))
-    assert "to chart 0.14.0 first" in helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}), exit_code=1)
-    assert policies(cluster).keys() == {"shop"}
-
-
 def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
     def warnings(values, brokers=("--set", BROKERS)):
         shown = helm(cluster, "install", "shop", str(CHART), "--dry-run=server", *brokers, "--set", values)
@@ -185,7 +178,7 @@ def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
     assert ", replicas, " in top
     assert "value networkPolicy.kafkaNamspace is unknown" in below
     assert ", kafkaNamespace, " in below
-    assert "Use 0.0.0.0:9000" in admin
+    assert "Use [::]:9000" in admin
     (brokers,) = warnings("config.cluster.bootstrap_servers=null,networkPolicy.enabled=false", brokers=())
     assert "Set config.cluster.bootstrap_servers" in brokers
     (ports,) = warnings("config.cluster.command_config=/etc/tidegate/client.properties", brokers=())
@@ -264,7 +257,12 @@ def test_a_dependency_of_the_last_release_is_upgraded_and_rolled_back(released, 
     def templates():
         return pod_template(cluster, "shop-orders"), pod_template(cluster, "shop-import", "jobs")
 
-    values = VALUES_EXAMPLE | {"config": {"state_file": "/var/lib/tidegate/state.json"}}
+    def delete_job():
+        """Follows the upgrade step for a Job whose template changes."""
+        path = f"/apis/batch/v1/namespaces/{cluster['HELM_NAMESPACE']}/jobs/shop-import?propagationPolicy=Background"
+        assert request(cluster, path, method="DELETE")
+
+    values = VALUES_EXAMPLE | {"config": VALUES_EXAMPLE["config"] | {"state_file": "/var/lib/tidegate/state.json"}}
     helm(
         cluster,
         "install",
@@ -272,14 +270,20 @@ def test_a_dependency_of_the_last_release_is_upgraded_and_rolled_back(released, 
         parent_chart(tmp_path, values, RELOADING_DEPLOYMENT, JOB_EXAMPLE, dependency=released),
     )
     deployment, job = templates()
+    delete_job()
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values, RELOADING_DEPLOYMENT, JOB_EXAMPLE))
-    assert templates() == (deployment, job)
+    for template in templates():
+        config = parse_sidecar(configuration_in(template, config_maps(cluster)), "pod", {})
+        assert str(config.admin.bind) == "[::]:9464"
 
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values, DEPLOYMENT_EXAMPLE, JOB_EXAMPLE))
     assert "state.json" in configuration_in(pod_template(cluster, "shop-orders"))
 
+    delete_job()
     helm(cluster, "rollback", "shop", "1")
-    assert templates() == (deployment, job)
+    # Kubernetes labels the template with the id of the Job, which is new.
+    former_deployment, former_job = templates()
+    assert (former_deployment, former_job["spec"]) == (deployment, job["spec"])
 
 
 def test_a_hook_has_its_configuration_before_the_config_map_exists(cluster, tmp_path):

@@ -6,9 +6,6 @@
     image: "tidegate"
     restartPolicy: Always
     args: [run, --config, /etc/tidegate/sidecar.yaml]
-    env:
-      - name: TIDEGATE_ADMIN_BOTH_FAMILIES
-        value: "true"
     ports:
       - {name: tidegate-admin, containerPort: 9464}
     # With Kubernetes' default of one second, a busy node would restart the sidecar.
@@ -40,7 +37,7 @@
   volume: |-
     name: tidegate
     configMap: {name: shop-tidegate}
-  annotations: 'tidegate/restart-keys: "0d80726baec030000f6e0e4cd6d3589e0c47e3dc410009e25f871fc27c3d51d3"'
+  annotations: 'tidegate/restart-keys: "ca0adad3542bd61f57313cbc47de8b06c055e143d4a0947466c7aa9c0ff002fc"'
   labels: '{app.kubernetes.io/instance: "shop"}'
 - values:
     config:

@@ -1,12 +1,10 @@
 """Renders the Kubernetes manifests, with Helm or Kustomize."""
 
 import json
-import os
 import shutil
 import subprocess
 from pathlib import Path
 from typing import Any, Final
-from unittest.mock import patch
 
 import yaml
 
@@ -68,12 +66,6 @@ def notes(folder, values):
         'kind: Notes\ntext: {{ include (print .Template.BasePath "/NOTES.txt") . | quote }}'
     )
     return rendered(folder, values, chart=chart)["Notes"]["text"]
-
-
-def admin_bind(sidecar, text):
-    """Returns `admin.bind` in a container with this configuration."""
-    with patch.dict(os.environ, {each["name"]: each["value"] for each in sidecar.get("env", ())}):
-        return str(parse_sidecar(with_brokers(text), "pod", {}).admin.bind)
 
 
 def pod(found: dict[str, Any]) -> Any:

@@ -138,7 +138,7 @@ def test_helm_passes_on_the_configurations_of_the_last_release(file, tmp_path):
 def test_helm_takes_empty_sections(tmp_path):
     (tmp_path / "values.yaml").write_text("config:\n  admin:\n  limits:\n  consistency:\n  listeners:\n")
     found = manifests(helm("template", "a", "chart", "-f", str(tmp_path / "values.yaml")))
-    assert str(configured(found).admin.bind) == "0.0.0.0:9464"
+    assert str(configured(found).admin.bind) == "[::]:9464"
     grace_s = found["Deployment"]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
     assert grace_s == 35 + configured(found).limits.drain_timeout_ms // 1000
 

@@ -6,17 +6,7 @@ import pytest
 import yaml
 
 from tests.support.charts import CHART, RELOADING_DEPLOYMENT, configuration_in, names_everywhere, names_in, parent_chart
-from tests.unit.deploy.manifests import (
-    VERSIONS,
-    admin_bind,
-    configuration_text,
-    configured,
-    helm,
-    manifests,
-    notes,
-    pod,
-    rendered,
-)
+from tests.unit.deploy.manifests import VERSIONS, configuration_text, configured, helm, manifests, notes, pod, rendered
 from tidegate.config.faults import ConfigError
 from tidegate.config.load import parse_sidecar
 
@@ -338,21 +328,8 @@ def test_dns_on_the_node(tmp_path):
 def test_admin_families(values, bind, tmp_path):
     found = rendered(tmp_path, values)
     (sidecar,) = pod(found)["initContainers"]
-    assert admin_bind(sidecar, found["ConfigMap"]["data"]["sidecar.yaml"]) == bind
+    assert str(configured(found).admin.bind) == bind
     assert sidecar["ports"][0]["containerPort"] == int(bind.rpartition(":")[2])
-
-
-@pytest.mark.parametrize("bind", ["127.0.0.1:9464", "10.0.0.0:9464"])
-def test_only_the_wildcard_gets_both_families(bind):
-    (sidecar,) = pod(manifests())["initContainers"]
-    text = yaml.safe_dump({"cluster": {"bootstrap_servers": "kafka"}, "admin": {"bind": bind}})
-    assert admin_bind(sidecar, text) == bind
-
-
-def test_own_variable_is_not_repeated(tmp_path):
-    own = [{"name": "TIDEGATE_ADMIN_BOTH_FAMILIES", "value": "false"}]
-    (sidecar,) = pod(rendered(tmp_path, {"env": own}))["initContainers"]
-    assert sidecar["env"] == own
 
 
 def test_policy_in_an_ipv6_cluster(tmp_path):

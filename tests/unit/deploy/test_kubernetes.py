@@ -79,10 +79,7 @@ def test_secrets_and_environment_reach_only_the_sidecar():
     )
     found = manifests(helm("template", "orders", "chart", "-f", "strimzi.yaml", "--set-json", values))
     (sidecar,) = pod(found)["initContainers"]
-    assert sidecar["env"] == [
-        *pod(manifests())["initContainers"][0]["env"],
-        {"name": "AWS_REGION", "value": "eu-west-1"},
-    ]
+    assert sidecar["env"] == [{"name": "AWS_REGION", "value": "eu-west-1"}]
     assert sidecar["envFrom"] == [{"secretRef": {"name": "login"}}]
     assert pod(found)["containers"] == pod(manifests())["containers"]
     account = {"name": pod(found)["serviceAccountName"], "annotations": {"role": "orders"}}

@@ -4,7 +4,8 @@ import pytest
 import yaml
 
 from tests.support.charts import CHART
-from tests.unit.deploy.manifests import JOB_TEXTS, KINDS, LABELLED, OTHERS, admin_bind, built, helm, manifests, pod
+from tests.unit.deploy.manifests import JOB_TEXTS, KINDS, LABELLED, OTHERS, built, helm, manifests, pod
+from tidegate.config.load import parse_sidecar
 
 
 @pytest.fixture(scope="module")
@@ -36,5 +37,4 @@ def test_other_objects_stay_as_they_are(found):
 
 def test_probes_reach_the_documented_configuration(found):
     (text,) = (each["data"]["sidecar.yaml"] for each in found.values() if each["kind"] == "ConfigMap")
-    sidecar = found["deployment"]["spec"]["template"]["spec"]["initContainers"][0]
-    assert admin_bind(sidecar, text) == "[::]:9464"
+    assert str(parse_sidecar(text, "pod", {}).admin.bind) == "[::]:9464"

@@ -1,7 +1,7 @@
 {{- /* The sidecar's configuration, with an admin address that probes can reach; see also `tidegate.containerOfAnyPod`. */ -}}
 {{- define "tidegate.config" -}}
 {{- $config := deepCopy .Values.config }}
-{{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}
+{{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "[::]:9464")) }}
 {{- $cluster := $config.cluster | default dict }}
 {{- if eq (toString $cluster.bootstrap_servers) "auto" }}
 {{- $_ := unset $cluster "bootstrap_servers" }}

@@ -16,18 +16,11 @@ release
 Returns the scope of the policy that this chart has created earlier in the release, if any. An upgrade must keep that
 policy, because it may be what allows the traffic to Kafka. The ConfigMap records the scope, so that an upgrade needs no
 permission to read policies.
-
-A ConfigMap without the record is from a chart up to 0.2.0. An upgrade would drop or narrow a dependency's policy.
 */ -}}
 {{- define "tidegate.formerPolicyScope" -}}
 {{- if .Release.IsUpgrade }}
 {{- with lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-tidegate") }}
-{{- $recorded := .metadata.annotations | default dict }}
-{{- if hasKey $recorded "tidegate/network-policy" }}
-{{- get $recorded "tidegate/network-policy" }}
-{{- else if include "tidegate.isDependency" $ }}
-{{- fail "this release has Tidegate's chart 0.2.0 or older, and could lose its NetworkPolicy. Upgrade it to chart 0.14.0 first" }}
-{{- end }}
+{{- get (.metadata.annotations | default dict) "tidegate/network-policy" }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -56,7 +49,7 @@ tidegate/deployment: "true"
 {{- define "tidegate.kafkaPorts" -}}
 {{- $ports := list }}
 {{- if include "tidegate.guessesKafkaPorts" . }}{{ $ports = list "9092" "9093" "9094" "9096" "9098" }}{{ end }}
-{{- range .Values.config.cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
+{{- range (.Values.config.cluster | default dict).bootstrap_servers | join "," | nospace | splitList "," | compact }}
 {{- if not (hasSuffix "}" .) }}
 {{- $ports = append $ports (regexFind ":[0-9]+$" . | trimPrefix ":" | default "9092") }}
 {{- end }}

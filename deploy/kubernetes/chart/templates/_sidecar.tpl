@@ -21,10 +21,6 @@ restartPolicy: Always
 args: [run, --config, /etc/tidegate/sidecar.yaml]
 {{- $env := .Values.env | default list | deepCopy }}
 {{- range $env }}{{ include "tidegate.makeText" (list . "name" "value") }}{{ end }}
-{{- /* A variable adds IPv6, because with `[::]` in the configuration an image up to 0.7.0 would stop listening on IPv4. Old images ignore the variable. */}}
-{{- if not (or (.Values.config.admin | default dict).bind (contains "TIDEGATE_ADMIN_BOTH_FAMILIES" (toJson $env))) }}
-{{- $env = prepend $env (dict "name" "TIDEGATE_ADMIN_BOTH_FAMILIES" "value" "true") }}
-{{- end }}
 {{- with $env }}
 env:
   {{- toYaml . | nindent 2 }}
