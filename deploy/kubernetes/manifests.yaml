@@ -35,7 +35,9 @@ data:
   sidecar.yaml: |
     admin:
       bind: '[::]:9464'
-    cluster: {}
+    cluster:
+      bootstrap_servers:
+      - kafka-bootstrap.kafka:9092
     limits:
       drain_timeout_ms: 10000
 

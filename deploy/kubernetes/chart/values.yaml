@@ -5,8 +5,8 @@ image: tidegate
 # If `state_file` or `logging.audit_file` is in /var/lib/tidegate, the chart mounts an emptyDir for that folder.
 config:
   cluster:
-    # A list of brokers, or `auto`. With `auto`, the sidecar uses the brokers in the file `command_config`. The sidecar
-    # does not start without brokers.
+    # A list of brokers, or `auto`. With `auto`, the sidecar uses the brokers in the file `command_config`. Without
+    # `command_config`, it uses kafka-bootstrap.kafka:9092.
     bootstrap_servers: auto
   limits:
     drain_timeout_ms: 10000

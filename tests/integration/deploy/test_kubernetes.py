@@ -32,7 +32,6 @@ spec:
   podSelector: {matchLabels: {app.kubernetes.io/instance: shop}}
   ingress: [{ports: [{port: 8080}]}]
 """
-BROKERS: Final = "config.cluster.bootstrap_servers={kafka:9092}"
 NUMBERS: Final = itertools.count()
 
 
@@ -168,8 +167,8 @@ def test_upgrades_keep_the_policy_of_a_dependency_until_it_is_turned_off(values,
 
 
 def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
-    def warnings(values, brokers=("--set", BROKERS)):
-        shown = helm(cluster, "install", "shop", str(CHART), "--dry-run=server", *brokers, "--set", values)
+    def warnings(values):
+        shown = helm(cluster, "install", "shop", str(CHART), "--dry-run=server", "--set", values)
         return [line for line in shown.splitlines() if line.startswith("WARNING: ")]
 
     assert warnings("global.a=1,replicas=1,networkPolicy.kafkaNamespace=a") == []
@@ -179,9 +178,9 @@ def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
     assert "value networkPolicy.kafkaNamspace is unknown" in below
     assert ", kafkaNamespace, " in below
     assert "Use [::]:9000" in admin
-    (brokers,) = warnings("config.cluster.bootstrap_servers=null,networkPolicy.enabled=false", brokers=())
+    (brokers,) = warnings("config.cluster.bootstrap_servers=null,networkPolicy.enabled=false")
     assert "Set config.cluster.bootstrap_servers" in brokers
-    (ports,) = warnings("config.cluster.command_config=/etc/tidegate/client.properties", brokers=())
+    (ports,) = warnings("config.cluster.command_config=/etc/tidegate/client.properties")
     assert "Set networkPolicy.kafkaPorts" in ports
 
 
@@ -236,7 +235,7 @@ def test_server_accepts_a_configuration_from_a_secret(cluster):
 
 @pytest.mark.parametrize("reuses", [False, True], ids=["the same values", "--reuse-values"])
 def test_the_last_release_is_upgraded_and_rolled_back(reuses, released, cluster):
-    values = ("--set", f"{BROKERS},secrets[0].name=login,config.consistency.level=linearizable")
+    values = ("--set", "secrets[0].name=login,config.consistency.level=linearizable")
     helm(cluster, "install", "shop", str(released), *values)
     before = pod_template(cluster, "shop")
     policy = policies(cluster)
@@ -287,8 +286,7 @@ def test_a_dependency_of_the_last_release_is_upgraded_and_rolled_back(released, 
 
 
 def test_a_hook_has_its_configuration_before_the_config_map_exists(cluster, tmp_path):
-    config = VALUES_EXAMPLE["config"] | {"consistency": {"level": "linearizable"}}
-    values = {"config": config, "secrets": [{"name": "login"}]}
+    values = {"config": {"consistency": {"level": "linearizable"}}, "secrets": [{"name": "login"}]}
     # No node runs the Job, so Helm stops at the hook.
     helm(cluster, "install", "shop", parent_chart(tmp_path, values, HOOK_EXAMPLE), "--timeout", "2s", exit_code=1)
     namespace = cluster["HELM_NAMESPACE"]

@@ -41,17 +41,9 @@ def configuration_text(found: dict[str, Any]) -> str:
     return configuration_in(found["Deployment"]["spec"]["template"], [found["ConfigMap"]])
 
 
-def with_brokers(text: str) -> str:
-    """Returns a configuration with the brokers that every user must name, if it has no source of brokers."""
-    tree = yaml.safe_load(text)
-    if not tree["cluster"].keys() & {"bootstrap_servers", "command_config"}:
-        return yaml.safe_dump(tree | {"cluster": tree["cluster"] | {"bootstrap_servers": ["kafka:9092"]}})
-    return text
-
-
 def configured(found: dict[str, Any]) -> SidecarConfig:
-    """Returns the configuration of the Deployment's sidecar, completed by `with_brokers`."""
-    return parse_sidecar(with_brokers(configuration_text(found)), "chart", {})
+    """Returns the configuration of the Deployment's sidecar."""
+    return parse_sidecar(configuration_text(found), "chart", {})
 
 
 def rendered(folder, values, *options, chart=CHART):

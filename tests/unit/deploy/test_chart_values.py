@@ -271,34 +271,23 @@ def test_brokers_of_command_config(line, keys, policy, broker, ports, tmp_path, 
     assert found["NetworkPolicy"]["spec"]["egress"][0] == {"ports": [{"port": port} for port in ports]}
 
 
-def assert_brokers_are_required(found, monkeypatch):
-    for variable in pod(found)["initContainers"][0].get("env", ()):
-        monkeypatch.setenv(variable["name"], variable["value"])
-    with pytest.raises(ConfigError, match=r"cluster\.bootstrap_servers: required"):
-        parse_sidecar(configuration_text(found), "chart")
-
-
 @pytest.mark.parametrize(
     "line", ["", "bootstrap.servers=", "bootstrap-servers=of-file:9096", "BOOTSTRAP_SERVERS=of-file:9096"]
 )
 def test_a_file_without_brokers_gets_none_from_the_chart(line, tmp_path, monkeypatch):
     file = tmp_path / "client.properties"
     file.write_text(f"{line}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=ann\nsasl.password=a")
-    assert_brokers_are_required(rendered(tmp_path, {"config": {"cluster": {"command_config": str(file)}}}), monkeypatch)
+    found = rendered(tmp_path, {"config": {"cluster": {"command_config": str(file)}}})
+    for variable in pod(found)["initContainers"][0].get("env", ()):
+        monkeypatch.setenv(variable["name"], variable["value"])
+    with pytest.raises(ConfigError, match=r"cluster\.bootstrap_servers: required"):
+        parse_sidecar(configuration_text(found), "chart")
 
 
-OWN_LOGIN = {"protocol": "SASL_SSL", "sasl": {"mechanism": "PLAIN", "username": "ann", "password_file": "/password"}}
-
-
-@pytest.mark.parametrize("cluster", [{}, {"security": OWN_LOGIN}], ids=["the application's login", "the sidecar's"])
-def test_values_without_brokers_get_none_from_the_chart(cluster, tmp_path, monkeypatch):
-    values = {"config": {"cluster": cluster}}
-    assert_brokers_are_required(rendered(tmp_path, values), monkeypatch)
-    assert "will not start without brokers" in notes(tmp_path, values)
-
-
-def test_the_plain_manifests_have_no_brokers(monkeypatch):
-    assert_brokers_are_required(manifests(), monkeypatch)
+def test_values_without_a_file_keep_the_default_brokers(tmp_path):
+    assert list(map(str, configured(rendered(tmp_path, {})).cluster.bootstrap_servers)) == [
+        "kafka-bootstrap.kafka:9092"
+    ]
 
 
 def test_a_configuration_from_a_secret_needs_no_brokers_in_the_values(tmp_path):

@@ -4,7 +4,12 @@
 {{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "[::]:9464")) }}
 {{- $cluster := $config.cluster | default dict }}
 {{- if eq (toString $cluster.bootstrap_servers) "auto" }}
+{{- /* The password in `command_config` may go only to the brokers of that file, or to those that the values name. */}}
+{{- if $cluster.command_config }}
 {{- $_ := unset $cluster "bootstrap_servers" }}
+{{- else }}
+{{- $_ := set $cluster "bootstrap_servers" (list "kafka-bootstrap.kafka:9092") }}
+{{- end }}
 {{- end }}
 {{- toYaml $config }}
 {{- end }}
