@@ -203,11 +203,15 @@ def test_budget_of_late_brokers():
 @pytest.mark.ci
 @pytest.mark.parametrize("kind", ["no-head", "linearizable"])
 def test_fleet_stays_spread(kind):
-    seconds = Counter()
+    """docs/reference/cluster-load.md gives the limit of two probes for each sidecar."""
+    sidecars, probes = Counter(), Counter()
     for seed in range(40):
         cluster = LateCluster(seed=seed, **CLUSTERS[kind])
         cluster.run(5000)
         cluster.sent.clear()
         cluster.run(50_000)
-        seconds.update({at_ms // 1000 for at_ms, target in cluster.sent if target == 2})
-    assert max(seconds.values()) <= 10
+        seconds = [at_ms // 1000 for at_ms, target in cluster.sent if target == 2]
+        sidecars.update(set(seconds))
+        probes.update(seconds)
+    assert max(sidecars.values()) <= 10
+    assert max(probes.values()) <= 2 * 40
