@@ -361,7 +361,7 @@ class App:
             readiness=self.readiness,
             documents={
                 "/summary": lambda: summary_row(
-                    core.cluster, brokers(), self.readiness(), self.config.consistency, driver.counters, driver.now_ms()
+                    core, brokers(), self.readiness(), self.config.consistency, driver.counters, driver.now_ms()
                 ),
                 "/brokers": brokers,
                 "/head": lambda: reports.head_row(core.cluster, driver.now_ms()),

@@ -5,6 +5,7 @@ responses to writes, have more detailed records (`RecentRead` and `RecentWrite`)
 from typing import Final, NamedTuple
 
 from tidegate.sidecar.core.exchanges.actions import Outcome, Released
+from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 HOLDS_MAX: Final = 20
@@ -27,6 +28,10 @@ class RecentHold(NamedTuple):
 
 def recent_hold(released: Released, now_ms: float) -> RecentHold:
     """Returns the record of a wait that has just ended."""
-    request = released.exchange.request
-    client_id = request.client_id or released.exchange.connection.client_id
-    return RecentHold(request.api_key, client_id, released.why, released.outcome, released.held_ms, now_ms)
+    api_key, client_id = released.exchange.request.api_key, reported_client_id(released.exchange)
+    return RecentHold(api_key, client_id, released.why, released.outcome, released.held_ms, now_ms)
+
+
+def reported_client_id(exchange: Exchange) -> str | None:
+    """Returns the client id of a request, or that of its connection if the sidecar has not parsed the request."""
+    return exchange.request.client_id or exchange.connection.client_id or exchange.connection.first_client_id

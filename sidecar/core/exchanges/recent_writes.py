@@ -54,10 +54,12 @@ class RecentWrites:
 
     Attributes:
         kept: the records, oldest first.
+        unchanged: how many writes since the start have changed nothing (see `RecentWrite.changed_nothing`).
     """
 
     def __init__(self) -> None:
         self.kept: deque[RecentWrite] = deque(maxlen=WRITES_MAX)
+        self.unchanged = 0
 
     def find(self, exchange: Exchange) -> RecentWrite | None:
         """Returns the record for ``exchange``, or None if the exchange is not a write or its record has been
@@ -79,6 +81,7 @@ class RecentWrites:
         waited_for: tuple[NodeId, ...] = (),
     ) -> None:
         """Adds the record of a write."""
+        self.unchanged += changed_nothing
         self.kept.append(
             RecentWrite(
                 api_key=exchange.request.api_key,

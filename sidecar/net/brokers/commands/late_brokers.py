@@ -32,7 +32,7 @@ async def delays_and_verdict(client: ClusterClient, survey: Survey, wait_ms: int
 
 def _late_line(node_id: NodeId, delay_ms: float) -> str:
     return (
-        f"Late: broker {node_id} gets metadata changes {delay_ms:.0f} ms after the fastest broker. "
+        f"Late: broker {node_id} gets metadata changes at least {delay_ms:.0f} ms after the fastest broker. "
         "For that long, clients without a sidecar can get stale metadata there, and writes through a sidecar wait. "
         "Check the broker's load and its connection to the controllers."
     )

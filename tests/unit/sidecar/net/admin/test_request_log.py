@@ -16,6 +16,7 @@ from tests.unit.sidecar.net.simulated_sidecar import (
     METADATA,
     NO_BARRIER,
     ON_USE,
+    ORDERS,
     simulated,
 )
 from tidegate.codec.api_keys import ApiKey
@@ -130,10 +131,10 @@ async def test_held_first_use(network, lines):
         client = await sidecar.connect(2)
         await sidecar.create_topic()
         at(1, sidecar.catch_up)
-        await client.ask(LIST_OFFSETS)
+        await client.ask(request(ApiKey.LIST_OFFSETS, 7, 4, ORDERS, about="reader"))
         (line,) = lines()
         assert re.fullmatch(
-            r"ListOffsets waited [\d ]+ ms \(reason: first use\); continued when the brokers were ready", line
+            r"ListOffsets of client reader waited [\d ]+ ms \(reason: first use\); continued when .* were ready", line
         )
 
 
