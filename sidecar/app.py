@@ -19,7 +19,7 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.runtime.http_server import ANY_IPV4, is_any_ipv6
 from tidegate.sidecar import logs, memory
-from tidegate.sidecar.core.exchanges.events import Tick
+from tidegate.sidecar.core.exchanges.events import StateRequested, Tick
 from tidegate.sidecar.core_settings import core_of, gate_settings
 from tidegate.sidecar.file_budget import FileBudget
 from tidegate.sidecar.net.admin import reports
@@ -92,7 +92,7 @@ class App:
         source: the configuration file, which is reloaded when it changes.
         documents: additional JSON reports for the admin listener, by URL path.
         sockets: the listening sockets that the process has inherited.
-        attempts: records the results of the sidecar's own logins, and may delay logins with a rejected secret.
+        attempts: see `Access`.
 
     Attributes:
         listening: set once the bootstrap ports and the admin listener are bound.
@@ -142,7 +142,8 @@ class App:
         driver.broker_pool = self._pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
         self._reachability = Reachability(pool, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
         driver.reachability = self._reachability
-        self._health = BrokerHealth(pool, driver.log_throttle)
+        # An idle sidecar would otherwise lack the log head for up to a minute after its logins work again.
+        self._health = BrokerHealth(pool, driver.log_throttle, lambda: driver.handle(StateRequested()))
         driver.health = self._health
         pool.health = self._health
         self._file_budget = FileBudget(driver, inherited=len(self._sockets.unused))

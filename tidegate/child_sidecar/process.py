@@ -53,7 +53,7 @@ from tidegate.runtime.stderr_queue import queued_stderr
 from tidegate.sidecar import logs
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.credentials.access import with_secret
-from tidegate.sidecar.net.credentials.login_attempts import PAUSE_S, LoginAttempts
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.survey import NotCaughtUp
 
 CHECK_INTERVAL_S: Final = 0.25
@@ -113,7 +113,7 @@ async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
     fingerprints = fingerprints_of(sections["cluster"].security)
     ended = asyncio.create_task(_until_ended(settings["parent"]))
     configure = partial(_config, sections)
-    attempts = LoginAttempts(PAUSE_S if settings.get("pauses_logins") else 0.0)
+    attempts = LoginAttempts(pauses_at_start=bool(settings.get("pauses_logins")))
     starting = asyncio.create_task(
         start(
             configure, settings["timeout_s"], settings["first_port"], attempts, awaited_brokers=settings.get("brokers")

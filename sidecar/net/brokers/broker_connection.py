@@ -13,6 +13,7 @@ the connection does not notice.
 """
 
 import asyncio
+import contextlib
 import itertools
 import logging
 import math
@@ -58,12 +59,15 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     closed_in_login,
     connect_error,
     in_time,
+    login_error,
 )
 from tidegate.sidecar.net.credentials.access import Access, ClientTls, explain_tls, open_transport, resolved_address_of
 from tidegate.sidecar.net.credentials.sasl import (
     Credentials,
     Login,
+    LoginClosed,
     LoginFailed,
+    LoginPaused,
     ReplayableLogin,
     fetch_credentials,
     login,
@@ -133,6 +137,7 @@ class BrokerConnection(asyncio.Protocol):
         position: the broker's metadata offset when the connection was opened; -1 if the broker reports none.
         reauthenticate_after_s: the time between authentications; None if the SASL session does not expire.
         session: the settings of the last SASL authentication; None if the connection has not authenticated.
+        session_ends_s: the time at which the SASL session expires.
         round_trip_s: how long the last timed request took, such as `api_versions`. On a SASL listener, the broker does
             not queue requests before the login, so a time from before the login includes only the network's delay.
     """
@@ -155,7 +160,7 @@ class BrokerConnection(asyncio.Protocol):
         self._api_versions_version = API_VERSIONS_VERSION
         self._on_delay: Callable[[float, bool], None] | None = None
         self._muted_until_s = self._received_s = self.round_trip_s = self._login_s = 0.0
-        self._session_ends_s = math.inf
+        self.session_ends_s = math.inf
         self._idle_check: asyncio.TimerHandle | None = None
         self._fault: BrokerUnavailable | None = None
         self._transport: asyncio.Transport | None = None
@@ -209,7 +214,7 @@ class BrokerConnection(asyncio.Protocol):
             # With TLS 1.3, a broker rejects Tidegate's certificate after the handshake has succeeded on this side.
             self._fault = BrokerUnavailable("tls", explain_tls(exc, "the broker", self._advice))
             self._cause = self._cause or "tls"
-        has_expired = time.monotonic() >= self._session_ends_s
+        has_expired = time.monotonic() >= self.session_ends_s
         self._cause = self._cause or self._explain_first_bytes() or ("login" if has_expired else "closed")
         if self._idle_check is not None:
             self._idle_check.cancel()
@@ -502,19 +507,27 @@ class BrokerConnection(asyncio.Protocol):
     async def _log_in(
         self, source: Login, current: Credentials | ReplayableLogin, timeout_ms: int, tls: ClientTls | None
     ) -> None:
-        began_s = time.monotonic()
+        own = current if isinstance(current, Credentials) else None
+        # Several brokers may share an address, and the TLS server name (SNI) then selects the broker.
+        broker = self.address, tls and tls.server_hostname
+        attempt = own.attempts.attempt(broker, own) if own and own.attempts else contextlib.nullcontext()
         try:
-            async with in_time(timeout_ms, f"no response within {timeout_ms} ms"):
-                lifetime_ms = await login(self, current)
-        except LoginFailed as error:
-            raise BrokerUnavailable("login", str(error)) from error
-        except BrokerUnavailable as error:
-            if error.cause != "closed":
-                raise
-            raise closed_in_login(current.advice if isinstance(current, Credentials) else None) from error
+            async with in_time(timeout_ms, f"no response within {timeout_ms} ms"), attempt:
+                self.ensure_open()
+                began_s = time.monotonic()
+                if self.session is not None:
+                    self._queue_requests()
+                try:
+                    lifetime_ms = await login(self, current)
+                except BrokerUnavailable as error:
+                    if error.cause != "closed":
+                        raise
+                    raise closed_in_login(own.advice if own else None) from error
+        except (LoginFailed, LoginClosed, LoginPaused) as error:
+            raise login_error(error) from error
         self.session = Session(source, current, timeout_ms, tls, lifetime_ms)
         self._login_s = time.monotonic() - began_s
-        self._session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
+        self.session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
         self.reauthenticate_after_s = None
         if lifetime_ms > 0 and self.is_open:
             # The jitter keeps a broker's connections from authenticating all at once.
@@ -546,6 +559,9 @@ class BrokerConnection(asyncio.Protocol):
         """Repeats the SASL authentication. Other requests are queued meanwhile, because brokers reject them during
         authentication.
 
+        While logins are paused after a rejection (`LoginAttempts`), the connection stays in use, and the authentication
+        is postponed by half of the time that the SASL session has left.
+
         Raises:
             BrokerUnavailable: with the cause; the connection is closed.
         """
@@ -558,9 +574,13 @@ class BrokerConnection(asyncio.Protocol):
             if successor := None if is_same else await self._open_successor(session, current):
                 await self._move_to(successor, session)
             else:
-                self._queue_requests()
                 await self._log_in(session.login, current, session.timeout_ms, session.tls)
         except BrokerUnavailable as error:
+            delay_s = (self.session_ends_s - time.monotonic()) / 2
+            if error.paused_s is not None and self.is_open and _REAUTHENTICATE_AFTER_S_MIN <= delay_s < math.inf:
+                self.reauthenticate_after_s = delay_s
+                self._plan_reauthentication()
+                return
             self._fault = error
             self.close(error.cause)
             raise
@@ -624,7 +644,7 @@ class BrokerConnection(asyncio.Protocol):
         self._transport.abort()
         successor.hand_over(self)
         self.session, self._muted_until_s = successor.session._replace(login=session.login), successor._muted_until_s
-        self._session_ends_s, self.reauthenticate_after_s = successor._session_ends_s, successor.reauthenticate_after_s
+        self.session_ends_s, self.reauthenticate_after_s = successor.session_ends_s, successor.reauthenticate_after_s
         self._plan_reauthentication()
 
     def _cancel_reauthentication(self) -> None:
@@ -710,7 +730,7 @@ async def _current_credentials(credentials: Login) -> Credentials | ReplayableLo
     try:
         return await fetch_credentials(credentials)
     except LoginFailed as error:
-        raise BrokerUnavailable("login", str(error)) from error
+        raise login_error(error) from error
 
 
 @lru_cache(maxsize=8)

@@ -16,6 +16,7 @@ from typing import Final, Literal, Self
 from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.runtime.printable import one_line
 from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls
+from tidegate.sidecar.net.credentials.sasl import LoginClosed, LoginFailed, LoginPaused
 
 Cause = Literal[
     "ours", "closed", "connect", "login", "negotiation", "protocol", "resolve", "timeout", "tls", "versions",
@@ -54,18 +55,31 @@ class BrokerUnavailable(Exception):
     Attributes:
         is_early_close: the broker closed the connection before sending anything, as it does at a connection limit.
         is_refused: the host has refused the connection, because nothing listens on the port.
+        paused_s: if the login was not sent because of an earlier rejection, the time until the next login is allowed
+            (see `LoginAttempts`). The cause and the message are then those of the earlier rejection.
     """
 
-    def __init__(self, cause: Cause, message: str, *, is_early_close: bool = False, is_refused: bool = False) -> None:
+    def __init__(
+        self,
+        cause: Cause,
+        message: str,
+        *,
+        is_early_close: bool = False,
+        is_refused: bool = False,
+        paused_s: float | None = None,
+    ) -> None:
         # The message may quote a broker, and callers print one line for each server, so line breaks must go.
         super().__init__(one_line(message))
         self.cause: Cause = cause
         self.is_early_close = is_early_close
         self.is_refused = is_refused
+        self.paused_s = paused_s
 
     def reworded(self, message: str) -> Self:
         """Returns a copy of this error with another message."""
-        return type(self)(self.cause, message, is_early_close=self.is_early_close, is_refused=self.is_refused)
+        return type(self)(
+            self.cause, message, is_early_close=self.is_early_close, is_refused=self.is_refused, paused_s=self.paused_s
+        )
 
 
 class AddressForbidden(BrokerUnavailable):
@@ -168,10 +182,16 @@ def closed_error(
     return BrokerUnavailable(cause, CLOSED)
 
 
-def closed_in_login(advice: Advice | None) -> BrokerUnavailable:
+def closed_in_login(advice: Advice | None) -> LoginClosed:
     """Returns the error for a connection that the broker closed during a SASL login.
 
     ``advice`` is None if the credentials came from a client instead of the configuration.
     """
     remedy = "check user name and password" if advice is None else advice.check_login()
-    return BrokerUnavailable("closed", f"the connection was closed during the login; {remedy}")
+    return LoginClosed(f"the connection was closed during the login; {remedy}")
+
+
+def login_error(error: LoginFailed | LoginClosed | LoginPaused) -> BrokerUnavailable:
+    """Converts the error of a SASL login into a `BrokerUnavailable`."""
+    failure, paused_s = (error.rejection, error.left_s) if isinstance(error, LoginPaused) else (error, None)
+    return BrokerUnavailable("closed" if isinstance(failure, LoginClosed) else "login", str(error), paused_s=paused_s)

@@ -126,7 +126,8 @@ class Channels:
                     driver.identities.channel_logged_in(identity, channel.session.lifetime_ms)
         except BrokerUnavailable as error:
             driver.log_throttle.log(log, logging.DEBUG, f"{broker_name(self._node_id)}: {error}")
-            refusal = f"{broker_name(self._node_id)}: {error}" if error.cause == "login" else ""
+            if error.cause == "login" and error.paused_s is None:
+                refusal = f"{broker_name(self._node_id)}: {error}"
         finally:
             # Report every kind of failure, because reads may be waiting for this channel.
             if channel is None and not self._broker.is_closed:

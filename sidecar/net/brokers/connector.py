@@ -153,7 +153,7 @@ class Connector:
             await connection.log_in(self.access.login_at(server.host), self.timeout_ms)
         except BrokerUnavailable as error:
             if error.cause in ("login", "closed"):
-                raise NotLoggedIn(error.cause, str(error)) from error
+                raise NotLoggedIn(error.cause, str(error), paused_s=error.paused_s) from error
             raise
         return connection
 

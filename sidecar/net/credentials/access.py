@@ -192,7 +192,8 @@ class Access:
     """Provides the current TLS settings and SASL credentials for new connections to brokers.
 
     Args:
-        attempts: records the result of each login, and may prevent a login after a rejection.
+        attempts: records the result of each login, and may prevent a login after a rejection. By default, this object
+            has a `LoginAttempts` of its own.
 
     Raises:
         config.faults.ConfigError: a file cannot be used.
@@ -200,7 +201,8 @@ class Access:
 
     def __init__(self, security: ClusterSecurity, attempts: LoginAttempts | None = None) -> None:
         prepared = self.prepare(security)
-        self._attempts = attempts
+        self._attempts = attempts or LoginAttempts()
+        self._is_offered = False
         self._in_use = _InUse(prepared, SecretFile(security, prepared.credentials))
         self._host = ""
 
@@ -240,6 +242,9 @@ class Access:
             self.close()
             self._in_use.secret = SecretFile(prepared.security, prepared.credentials)
         self._in_use.prepared = prepared
+        if prepared.tickets is not None:
+            # The keytab may have been replaced, and only the Kerberos library reads it.
+            self._attempts.end_pause(self.current())
 
     @property
     def inline_secret(self) -> str:
@@ -267,6 +272,7 @@ class Access:
         prepared = replace(self._prepared, security=security, credentials=credentials, tokens=tokens)
         other = copy.copy(self)
         other._in_use = _InUse(prepared, SecretFile(security, credentials))
+        other._is_offered = True
         return other
 
     def take_login(self, other: "Access") -> ClusterSecurity:
@@ -280,10 +286,8 @@ class Access:
 
     @property
     def is_rejected(self) -> bool:
-        """Whether a broker rejected the most recent login with the current credentials. It is always False if this
-        object has no `LoginAttempts`.
-        """
-        return self._attempts is not None and self.login is not None and self._attempts.is_rejected(self.current())
+        """Whether a broker rejected the most recent login with the current credentials."""
+        return self.login is not None and self._attempts.is_rejected(self.current())
 
     def close(self) -> None:
         """Stops renewing OAuth tokens and Kerberos tickets."""
@@ -356,6 +360,7 @@ class Access:
             tokens=prepared.tokens,
             tickets=prepared.tickets,
             host=self._host,
+            is_offered=self._is_offered,
             attempts=self._attempts,
             advice=self.advice,
         )

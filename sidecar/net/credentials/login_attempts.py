@@ -1,32 +1,68 @@
-"""Records whether brokers accept or reject the sidecar's own logins. It can also pause logins after a rejection, so
-that the user's account does not get locked.
+"""Limits how often a rejected secret is sent to the brokers. Every login with the sidecar's own credentials goes
+through `LoginAttempts`.
 
-The rejections at all brokers count against one account, which clients may use too. If a pause is configured, these
-rules apply:
+All brokers check the same account, a directory may lock that account after a few rejections, and clients may use it
+too. So a rejection starts a *pause* of `PAUSE_S`, which all brokers and all connections share:
 
-    a broker has rejected the secret        no login is tried at that broker during the pause
-    no broker is known to accept it         logins run one at a time, and none is tried at any broker during the pause
-    the secret is replaced                  the new secret is tried at once
+    during the pause       a login fails without sending the secret, and gives the reason of the last rejection
+    after the pause        one login is sent, and the others wait for its result
+    another secret         is not affected by the pause
 
-A login during the pause fails with the reason of the last rejection, so the caller needs no special case for the pause.
+One broker may be at fault, and not the secret. So if a broker has accepted the secret, the pause at first stops only
+trial connections, and the logins at brokers that have rejected the sidecar. It stops all logins when a second broker
+rejects the secret, and no broker has accepted it in between.
 
-A command can instead retry a rejected SCRAM login, because a late broker may not know a user that was just created.
+A process that has just started may be waiting for its user to be created, so two kinds of login are never paused: all
+logins until the first one is accepted, and the logins at a broker that has rejected the sidecar from the start while
+the other brokers accept it. The callers' backoff limits these logins.
+
+A late broker may not have a new SCRAM credential yet. SCRAM credentials are in the metadata log, where no account is
+locked, so the pause for SCRAM begins at `SCRAM_PAUSE_S_MIN` and doubles up to `PAUSE_S`.
 """
 
 import asyncio
+import contextlib
+import math
 from collections.abc import AsyncIterator, Hashable
-from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from tidegate.sidecar.net.credentials.sasl import Credentials, CredentialsRejected, LoginFailed
+from tidegate.sidecar.net.credentials.sasl import (
+    Credentials,
+    CredentialsRejected,
+    LoginClosed,
+    LoginFailed,
+    LoginPaused,
+)
 
 PAUSE_S: Final = 30.0
+SCRAM_PAUSE_S_MIN: Final = 0.5
 SCRAM_RETRIES_S: Final = (0.5, 1.5, 3.0, 5.0)
 """The times at which a command retries a SCRAM login, counted from the first rejection.
 
 Other mechanisms are not retried. Their accounts are kept outside the metadata log, and can be locked.
 """
+CLOSES_MAX: Final = 3
+"""After this many closed logins in a row, a secret that a broker has accepted counts as rejected.
+
+Some services reject a login only by closing the connection. But a broker that stops closes its connections too. After a
+close, the next login waits for `TURN_S`, so that one short fault does not count as several closes.
+"""
+START_S: Final = 30.0
+"""A broker has rejected the sidecar "from the start" if it has never accepted a login, and its first rejection comes at
+most this long after the first accepted login at any broker.
+"""
+TURN_S: Final = 1.0
+"""How long a login waits for another login, so that a broker which hangs does not stop the logins at other brokers."""
+DOUBTED_TURN_S: Final = 5.0
+"""Replaces `TURN_S` while a rejection is likely, because a directory may take seconds to reject a password."""
+RECENT_S: Final = 2.0
+"""For this long after a broker has accepted a secret, logins run concurrently. Later, one login goes first, because the
+secret may have been revoked.
+"""
+_CHANCES: Final = 2
+_TIMER_S: Final = 0.001
+"""The resolution of uvloop's timers. A shorter timer would expire without any time having passed."""
 _SECRETS_MAX: Final = 16
 _BROKERS_MAX: Final = 1000
 
@@ -36,52 +72,57 @@ class _Verdicts:
     """The results of the logins with one secret, such as a password, at all brokers.
 
     Attributes:
-        accepting: the brokers that accepted the most recent login there.
-        paused_until_s: the time at which the pause ends, for each broker that has recently rejected the secret.
-        is_rejected: whether the most recent login, at any broker, was rejected.
-        reason: the error message of the most recent rejection.
-        last_asked: the broker that was last chosen for a login while no broker accepted the secret.
-        is_contested: whether a login at another broker has been prevented since `last_asked` was chosen.
+        chances: how many further brokers must reject the secret before the pause stops all logins.
+        is_rejected: whether the most recent login that got a response, at any broker, was rejected.
+        rejection: the error of the most recent login that counts as rejected.
+        token: the OAuth token of that login.
+        doubted_s: the time of the first rejection in the present series, from which the pause for SCRAM grows.
+        closes: how many logins in a row the brokers have closed. Logins that overlap count as one.
+        waiting: the brokers at which the present pause has stopped a login.
+        turn_ends_s: until this time, other logins wait for the result of the login that goes first.
+        has_result: set and replaced whenever a login ends.
     """
 
-    accepting: set[Hashable] = field(default_factory=set)
-    paused_until_s: dict[Hashable, float] = field(default_factory=dict)
+    chances: int = 1
     is_rejected: bool = False
-    reason: str = ""
-    last_asked: Hashable = None
-    is_contested: bool = False
-    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    rejection: LoginFailed | LoginClosed | None = None
+    token: str = field(default="", repr=False)
+    accepted_s: float = -math.inf
+    doubted_s: float = -math.inf
+    paused_until_s: float = -math.inf
+    closes: int = 0
+    closed_s: float = -math.inf
+    waiting: set[Hashable] = field(default_factory=set)
+    turn_ends_s: float = -math.inf
+    has_result: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def claim_attempt(self, broker: Hashable, now_s: float) -> bool:
-        """Returns whether the sidecar is allowed to try a login at ``broker`` now.
+    @property
+    def works(self) -> bool:
+        """Whether a broker has accepted the secret, and no further broker has begun to reject it since then."""
+        return self.chances == _CHANCES
 
-        While no broker accepts the secret, the call is recorded, so that different brokers get a chance in turn.
-        """
-        self.paused_until_s = {each: end_s for each, end_s in self.paused_until_s.items() if end_s > now_s}
-        if self.accepting:
-            return broker not in self.paused_until_s
-        if self.paused_until_s:
-            self.is_contested |= broker != self.last_asked
-            return False
-        # Let another broker go first. Otherwise one misconfigured broker could get every attempt.
-        must_yield = self.is_contested and broker == self.last_asked
-        self.is_contested = False
-        self.last_asked = broker
-        return not must_yield
+    def end_pause(self) -> None:
+        self.paused_until_s = -math.inf
+        self.chances = max(self.chances, 1)
 
 
 @final
 class LoginAttempts:
-    """Tracks the results of all logins with the sidecar's own credentials.
+    """Decides whether a login with the sidecar's own credentials may be sent now, and records its result.
 
     Args:
-        pause_s: how long a rejected secret is not tried again. With 0, the results are only recorded.
+        pauses_at_start: also pause the two kinds of login that a process which has just started would not pause.
         retries_scram: whether `take_retry` grants the retries of `SCRAM_RETRIES_S`.
     """
 
-    def __init__(self, pause_s: float = 0.0, *, retries_scram: bool = False) -> None:
-        self._pause_s = pause_s
+    def __init__(self, *, pauses_at_start: bool = False, retries_scram: bool = False) -> None:
+        self._pauses_at_start = pauses_at_start
         self._by_secret: dict[object, _Verdicts] = {}
+        # The time of the latest login at each broker that has rejected its latest login, with whichever secret.
+        self._rejected_s: dict[Hashable, float] = {}
+        self._start_ends_s = math.inf
+        self._accepted_at_start: set[Hashable] = set()
+        self._rejecting_from_start: set[Hashable] = set()
         self._retries_s = list(SCRAM_RETRIES_S) if retries_scram else []
         self._scram_rejected_s: float | None = None
 
@@ -92,42 +133,150 @@ class LoginAttempts:
         """
         if self._scram_rejected_s is None or not self._retries_s:
             return None
-        elapsed_s = asyncio.get_running_loop().time() - self._scram_rejected_s
+        elapsed_s = _now_s() - self._scram_rejected_s
         if elapsed_s > SCRAM_RETRIES_S[-1]:
             return None
         return max(0.0, self._retries_s.pop(0) - elapsed_s)
 
     def is_rejected(self, credentials: Credentials) -> bool:
-        """Returns whether the latest login with these credentials was rejected."""
+        """Returns whether the latest login with these credentials was rejected. A closed login does not count."""
         verdicts = self._by_secret.get(_secret_of(credentials))
         return verdicts is not None and verdicts.is_rejected
 
-    @asynccontextmanager
-    async def attempt(self, broker: Hashable, credentials: Credentials) -> AsyncIterator[None]:
-        """Wraps one login as a context manager, and records its result. Raises `LoginFailed` at once if logins are
-        paused after a rejection.
+    def end_pause(self, credentials: Credentials) -> None:
+        """Allows the next login with these credentials at once. Call this if the secret may have changed although the
+        credentials are equal, as with a new keytab.
         """
-        now_s = asyncio.get_running_loop().time
+        if (verdicts := self._by_secret.get(_secret_of(credentials))) is not None:
+            verdicts.end_pause()
+
+    @contextlib.asynccontextmanager
+    async def attempt(self, broker: Hashable, credentials: Credentials) -> AsyncIterator[None]:
+        """Wraps one login as a context manager, and records its result. The login may first have to wait for other
+        logins, so the caller must set a timeout.
+
+        Raises:
+            LoginPaused: the secret must not be sent now.
+        """
         verdicts = self._verdicts_of(credentials)
-        async with verdicts.turn if self._pause_s and not verdicts.accepting else nullcontext():
-            if self._pause_s and not verdicts.claim_attempt(broker, now_s()):
-                raise LoginFailed(verdicts.reason)
-            try:
-                yield
-            except LoginFailed as error:
-                verdicts.accepting.discard(broker)
-                verdicts.is_rejected = True
-                verdicts.reason = str(error)
-                if self._pause_s:
-                    verdicts.paused_until_s[broker] = now_s() + self._pause_s
-                is_scram = isinstance(error, CredentialsRejected) and credentials.mechanism.startswith("SCRAM-")
-                if is_scram and self._scram_rejected_s is None:
-                    self._scram_rejected_s = now_s()
-                raise
-            self._retries_s.clear()
-            if len(verdicts.accepting) < _BROKERS_MAX:
-                verdicts.accepting.add(broker)
-            verdicts.is_rejected = False
+        turn_ends_s = await self._take_turn(verdicts, broker, credentials)
+        began_s = _now_s()
+        try:
+            yield
+        except LoginFailed as error:
+            verdicts.is_rejected = True
+            if isinstance(error, CredentialsRejected) and _is_scram(credentials) and self._scram_rejected_s is None:
+                self._scram_rejected_s = _now_s()
+            self._record_rejection(verdicts, broker, credentials, LoginFailed(str(error)))
+            raise
+        except LoginClosed as error:
+            if not credentials.is_offered and self._count_close(verdicts, broker, began_s):
+                self._record_rejection(verdicts, broker, credentials, LoginClosed(str(error)))
+            raise
+        except BaseException:
+            # The login has timed out or was cancelled, but the broker may still reject it.
+            if not verdicts.chances and verdicts.rejection is not None:
+                self._record_rejection(verdicts, broker, credentials, verdicts.rejection)
+            raise
+        else:
+            self._record_acceptance(verdicts, broker)
+        finally:
+            if verdicts.turn_ends_s == turn_ends_s:
+                verdicts.turn_ends_s = -math.inf
+            verdicts.has_result.set()
+            verdicts.has_result = asyncio.Event()
+
+    async def _take_turn(self, verdicts: _Verdicts, broker: Hashable, credentials: Credentials) -> float | None:
+        """Waits until a login may be sent. Returns the time until which other logins wait for the result of this login,
+        or None if they do not wait.
+
+        Raises:
+            LoginPaused: the secret must not be sent now.
+        """
+        while not self._is_exempt(verdicts, broker):
+            now_s = _now_s()
+            is_expendable = credentials.is_trial or broker in self._rejected_s
+            if now_s < verdicts.paused_until_s and (is_expendable or not verdicts.chances):
+                assert verdicts.rejection is not None, "only a rejection starts a pause"
+                _add(verdicts.waiting, broker)
+                raise LoginPaused(verdicts.rejection, verdicts.paused_until_s - now_s)
+            if verdicts.works and not (is_expendable or verdicts.closes) and now_s < verdicts.accepted_s + RECENT_S:
+                break
+            begins_s = verdicts.turn_ends_s
+            if verdicts.closes:
+                begins_s = max(begins_s, verdicts.closed_s + TURN_S)
+            if self._is_outranked(verdicts, broker):
+                begins_s = max(begins_s, verdicts.paused_until_s + TURN_S)
+            if now_s >= begins_s:
+                verdicts.turn_ends_s = now_s + (TURN_S if verdicts.works else DOUBTED_TURN_S)
+                return verdicts.turn_ends_s
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(max(begins_s - now_s, _TIMER_S)):
+                    await verdicts.has_result.wait()
+        return None
+
+    def _is_exempt(self, verdicts: _Verdicts, broker: Hashable) -> bool:
+        """Returns whether a login at ``broker`` neither obeys nor starts a pause, because the process has just
+        started or the broker has rejected it from the start.
+        """
+        if self._pauses_at_start:
+            return False
+        return self._start_ends_s == math.inf or (verdicts.works and broker in self._rejecting_from_start)
+
+    def _is_outranked(self, verdicts: _Verdicts, broker: Hashable) -> bool:
+        """Returns whether the pause has stopped a login at another broker whose last rejection is older, or which has
+        not rejected the sidecar.
+
+        That other login goes first. Otherwise one misconfigured broker could get every attempt.
+        """
+        own_s = self._rejected_s.get(broker, -math.inf)
+        return any(self._rejected_s.get(other, -math.inf) < own_s for other in verdicts.waiting)
+
+    def _count_close(self, verdicts: _Verdicts, broker: Hashable, began_s: float) -> bool:
+        """Records that a broker has closed the connection during a login. Returns whether this counts as a
+        rejection.
+        """
+        if began_s >= verdicts.closed_s:
+            verdicts.closes += 1
+        verdicts.closed_s = _now_s()
+        is_new_secret = verdicts.accepted_s == -math.inf and self._start_ends_s < math.inf
+        return is_new_secret or verdicts.closes >= CLOSES_MAX or broker in self._rejected_s
+
+    def _record_rejection(
+        self, verdicts: _Verdicts, broker: Hashable, credentials: Credentials, error: LoginFailed | LoginClosed
+    ) -> None:
+        now_s = _now_s()
+        is_news = self._rejected_s.pop(broker, None) is None
+        self._rejected_s[broker] = now_s
+        if len(self._rejected_s) > _BROKERS_MAX:
+            del self._rejected_s[next(iter(self._rejected_s))]
+        if now_s < self._start_ends_s and broker not in self._accepted_at_start:
+            _add(self._rejecting_from_start, broker)
+        if self._is_exempt(verdicts, broker):
+            return
+        if verdicts.rejection is None or (is_news and verdicts.works):
+            verdicts.doubted_s = now_s
+        if is_news:
+            verdicts.chances = max(0, verdicts.chances - 1)
+        pause_s = PAUSE_S
+        if _is_scram(credentials):
+            pause_s = min(max(now_s - verdicts.doubted_s, SCRAM_PAUSE_S_MIN), PAUSE_S)
+        verdicts.paused_until_s = now_s + pause_s
+        verdicts.rejection, verdicts.token = error, credentials.token
+        verdicts.waiting.clear()
+
+    def _record_acceptance(self, verdicts: _Verdicts, broker: Hashable) -> None:
+        now_s = _now_s()
+        self._retries_s.clear()
+        self._start_ends_s = min(self._start_ends_s, now_s + START_S)
+        if now_s < self._start_ends_s:
+            _add(self._accepted_at_start, broker)
+        self._rejecting_from_start.discard(broker)
+        self._rejected_s.pop(broker, None)
+        verdicts.chances, verdicts.closes = _CHANCES, 0
+        verdicts.is_rejected = False
+        verdicts.accepted_s = now_s
+        verdicts.waiting.clear()
 
     def _verdicts_of(self, credentials: Credentials) -> _Verdicts:
         secret = _secret_of(credentials)
@@ -135,13 +284,31 @@ class LoginAttempts:
         self._by_secret[secret] = verdicts
         if len(self._by_secret) > _SECRETS_MAX:
             del self._by_secret[next(iter(self._by_secret))]
+        if verdicts.rejection is not None and credentials.token != verdicts.token:
+            verdicts.token = credentials.token
+            verdicts.end_pause()
         return verdicts
 
 
 def _secret_of(credentials: Credentials) -> object:
     """Returns the key under which the login results of ``credentials`` are recorded.
 
-    All OAuth tokens or Kerberos tickets from one source have the same key. A rejection makes the source fetch a new
-    token or ticket early, and that must not end the pause.
+    All OAuth tokens or Kerberos tickets from one source have the same key, because the source's secret is not known
+    here. A new OAuth token still ends the pause.
     """
-    return credentials.tokens or credentials.tickets or (credentials.username, credentials.password, credentials.token)
+    if source := credentials.tokens or credentials.tickets:
+        return source
+    return credentials.mechanism, credentials.username, credentials.password, credentials.token, credentials.extensions
+
+
+def _is_scram(credentials: Credentials) -> bool:
+    return credentials.mechanism.startswith("SCRAM-")
+
+
+def _add(brokers: set[Hashable], broker: Hashable) -> None:
+    if len(brokers) < _BROKERS_MAX:
+        brokers.add(broker)
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()

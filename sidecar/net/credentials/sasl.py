@@ -27,7 +27,6 @@ from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.clients.kcat_lines import backslash_advice
 from tidegate.config.files import read_secret, read_token
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.net.credentials.jwt import have_same_principal
 
@@ -93,8 +92,8 @@ class Attempts(Protocol):
     """Records the result of each login, and can block further logins after a rejection."""
 
     def attempt(self, broker: Hashable, credentials: "Credentials") -> AbstractAsyncContextManager[None]:
-        """Returns a context manager that wraps one login. It raises `LoginFailed` if logins at this broker are
-        currently blocked.
+        """Returns a context manager that wraps one login. It raises `LoginPaused` if the secret must not be sent to
+        this broker now.
         """
 
     def take_retry(self) -> float | None:
@@ -114,6 +113,7 @@ class Credentials:
         tickets: the source from which `fetch_credentials` gets `context` and `username`, for GSSAPI.
         host: the advertised host of the broker, for which the Kerberos ticket is requested.
         is_trial: whether the login only tests that new connections work, so that no client depends on its result.
+        is_offered: whether `OfferedSecrets` is testing the secret. That class judges closed logins itself.
         attempts: records the result of each login with these credentials, and may prevent a login.
         advice: the texts that tell the user which setting to change if the login fails.
     """
@@ -128,6 +128,7 @@ class Credentials:
     host: str = ""
     context: KerberosContext | None = None
     is_trial: bool = False
+    is_offered: bool = False
     attempts: Attempts | None = field(default=None, compare=False, repr=False)
     advice: Advice = field(default=OF_CONFIG_FILE, compare=False, repr=False)
 
@@ -217,10 +218,26 @@ class CredentialsRejected(LoginFailed):
     """Raised when a broker offers the SASL mechanism, but does not accept the credentials."""
 
 
+class LoginClosed(Exception):
+    """Raised when a broker closes the connection during a SASL login, which may or may not be a rejection."""
+
+
+class LoginPaused(Exception):
+    """Raised instead of a login, because a broker has recently rejected the secret (see `LoginAttempts`).
+
+    Attributes:
+        rejection: the error of the rejected login.
+        left_s: the time until the pause ends.
+    """
+
+    def __init__(self, rejection: LoginFailed | LoginClosed, left_s: float) -> None:
+        super().__init__(str(rejection))
+        self.rejection = rejection
+        self.left_s = left_s
+
+
 class SaslConnection(Protocol):
     """The part of a broker connection that the function `login` uses."""
-
-    address: HostPort
 
     async def call(self, api_key: int, api_version: int, body: Mapping[str, Any]) -> dict[str, Any]:
         """Sends a request and returns the decoded response."""
@@ -269,13 +286,8 @@ async def login(connection: SaslConnection, credentials: Credentials | Replayabl
         The lifetime of the SASL session in ms (KIP-368), or 0 if the session does not expire.
 
     Raises:
-        LoginFailed: the login has failed, or logins are paused after a rejection. The message gives the reason. The
-            caller must close the connection.
+        LoginFailed: the login has failed. The message gives the reason. The caller must close the connection.
     """
-    if isinstance(credentials, Credentials) and credentials.attempts is not None:
-        # The host is part of the key, because several brokers may share an address and be selected by SNI.
-        async with credentials.attempts.attempt((credentials.host, connection.address), credentials):
-            return await login(connection, replace(credentials, attempts=None))
     try:
         return await _authenticate(connection, credentials)
     except LoginFailed:

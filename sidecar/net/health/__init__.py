@@ -3,7 +3,7 @@ connections open.
 
 The results are only reported. No routing decision, port or open connection depends on them. `broker_health` is told
 about new connections, and has two parts. `trials` investigates new connections that fail, and `certificates` warns of
-broker certificates that expire. Test connections that log in wait for each other in `login_turns`.
+broker certificates that expire.
 
 `offered_secrets` is the exception, because it does more than report. It tests the secret of a later client, and can
 replace a secret that the sidecar has taken from an earlier client.

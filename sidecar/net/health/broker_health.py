@@ -3,7 +3,7 @@ that expire soon (`Certificates`).
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
@@ -28,12 +28,15 @@ class BrokerHealth(HealthWatcher):
     """Passes events about new broker connections to `Trials` and `Certificates`, and combines their results.
 
     Each background task belongs to a `BrokerProbe`, and ends when that `BrokerProbe` is closed.
+
+    Args:
+        on_login_restored: see `Trials`.
     """
 
-    def __init__(self, monitor: BrokerMonitor, throttle: LogThrottle) -> None:
+    def __init__(self, monitor: BrokerMonitor, throttle: LogThrottle, on_login_restored: Callable[[], None]) -> None:
         slots = asyncio.Semaphore(CONNECTIONS_MAX)
         self._monitor = monitor
-        self._trials = Trials(monitor, throttle, slots)
+        self._trials = Trials(monitor, throttle, slots, on_login_restored)
         self._certificates = Certificates(throttle, slots)
 
     def connection_opened(self, node_id: NodeId, tls: object) -> None:

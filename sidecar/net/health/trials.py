@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import logging
 from collections import defaultdict
-from functools import partial
+from collections.abc import Callable
 from typing import Final, final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
@@ -18,8 +18,7 @@ from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
-from tidegate.sidecar.net.credentials.sasl import Login, TrialLogin
-from tidegate.sidecar.net.health.login_turns import LoginTurns, may_be_rejection
+from tidegate.sidecar.net.credentials.sasl import TrialLogin
 
 log = logging.getLogger("tidegate.links")
 
@@ -35,16 +34,23 @@ class Trials:
 
     Args:
         slots: limits how many connections are opened at once.
+        on_login_restored: called when a broker accepts a login after a trial has failed at the login.
     """
 
-    def __init__(self, monitor: BrokerMonitor, throttle: LogThrottle, slots: asyncio.Semaphore) -> None:
+    def __init__(
+        self,
+        monitor: BrokerMonitor,
+        throttle: LogThrottle,
+        slots: asyncio.Semaphore,
+        on_login_restored: Callable[[], None],
+    ) -> None:
+        self._on_login_restored = on_login_restored
         self._monitor = monitor
         self._throttle = throttle
         self._slots = slots
         self._loop = asyncio.get_running_loop()
         self._schedules: defaultdict[NodeId, TrialSchedule] = defaultdict(TrialSchedule)
         self._tasks: dict[NodeId, asyncio.Task[None]] = {}
-        self._login_turns = LoginTurns()
 
     @property
     def faults(self) -> dict[NodeId, Fault]:
@@ -68,7 +74,6 @@ class Trials:
         settings.
         """
         self._schedules[broker.node_id].reloaded(self._loop.time())
-        self._login_turns.reloaded()
         self._restart(broker)
 
     def probe_opened(self, node_id: NodeId) -> None:
@@ -105,17 +110,17 @@ class Trials:
     async def _trial(self, broker: BrokerProbe) -> Fault | None:
         """Makes one trial. Returns the reason why the new connection has failed, or None if it has worked.
 
-        A failure counts only if the probe connection responds both before and after the trial.
+        A failure counts only if the probe connection responds both before and after the trial. While logins are paused
+        (`LoginAttempts`), the trial waits, because a rejection by another broker says nothing about this broker.
 
         Raises:
             BrokerUnavailable: the probe connection also fails, or is so slow that a timeout proves nothing.
         """
-        # The probes are sent outside `LoginTurns`, so that a broker which hangs does not delay the trials of other
-        # brokers.
         before_ms = await self._probe_ms(broker)
-        connect = partial(self._connect, broker)
-        login = broker.login
-        error = await (connect(None) if login is None else self._login_turns.take(broker, login, connect))
+        error = await self._connect(broker)
+        while error is not None and error.paused_s is not None:
+            await asyncio.sleep(error.paused_s)
+            error = await self._connect(broker)
         if error is None:
             return None
         after_ms = await self._probe_ms(broker)
@@ -123,19 +128,31 @@ class Trials:
             raise error
         return self._fault_of(error, broker)
 
-    async def _connect(self, broker: BrokerProbe, login: Login | None) -> BrokerUnavailable | None:
-        """Opens a new connection, logs in if ``login`` is given, and sends ApiVersions. Returns the error, or None on
-        success.
+    async def _connect(self, broker: BrokerProbe) -> BrokerUnavailable | None:
+        """Opens a new connection, logs in if the cluster uses SASL, and sends ApiVersions. Returns the error, or None
+        on success.
+
+        The login continues if the trial is cancelled, for example by a second reload, because `LoginAttempts` has to
+        see a rejection.
         """
-        try:
-            async with self._slots:
+        failure: BrokerUnavailable | None = None
+
+        async def connect() -> None:
+            nonlocal failure
+            login = broker.login
+            try:
                 connection = await broker.connect(None if login is None else TrialLogin(login))
                 with contextlib.closing(connection):
                     async with in_time(self._monitor.connector.timeout_ms):
                         await connection.api_versions()
-        except BrokerUnavailable as error:
-            return error
-        return None
+            except BrokerUnavailable as error:
+                failure = error
+
+        await self._slots.acquire()
+        connecting = broker.start_task(connect())
+        connecting.add_done_callback(lambda _: self._slots.release())
+        await asyncio.shield(connecting)
+        return failure
 
     async def _probe_ms(self, broker: BrokerProbe) -> float:
         """Sends ApiVersions on the probe connection, and returns the response time in ms.
@@ -153,7 +170,8 @@ class Trials:
         server = broker.address.server
         dialled = self._monitor.connector.hosts.mapped(server) or server
         cause = text.replace(str(dialled), "").replace(server.host, "")
-        is_login = broker.login is not None and may_be_rejection(error)
+        # Some servers reject a login by closing the connection.
+        is_login = broker.login is not None and error.cause in ("login", "closed") and not error.is_early_close
         return Fault(text=text, cause=cause, is_login=is_login)
 
     def _record(self, node_id: NodeId, fault: Fault | None) -> None:
@@ -167,3 +185,5 @@ class Trials:
         schedule.succeeded(self._loop.time())
         if former is not None:
             self._throttle.log_state(log, logging.INFO, subject, "work again")
+            if former.is_login:
+                self._loop.call_soon(self._on_login_restored)

@@ -437,7 +437,7 @@ class BootstrapWatch:
             except BrokerUnavailable as error:
                 if error.cause != "timeout":
                     unanswered.remove((server, addresses))
-                if error.cause == "login":
+                if error.cause == "login" and error.paused_s is None:
                     self._balancers.record_rejection()
                 self._warn_of_failure(server, error)
                 return

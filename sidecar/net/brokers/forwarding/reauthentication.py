@@ -36,6 +36,7 @@ class Reauthentication:
         self._relay = relay
         assert first.session is not None, "it has authenticated"
         self._session = first.session._replace(timeout_ms=TIMEOUT_MS)
+        self._session_ends_s = first.session_ends_s
         self._address, self._versions = first.address, first.versions
         self._timer: asyncio.TimerHandle | None = None
         self._responses_due_s = math.inf
@@ -77,12 +78,13 @@ class Reauthentication:
         """
         borrower = BrokerConnection(self._address, self._relay.frame_bytes_max)
         borrower.versions, borrower.session = self._versions, self._session
+        borrower.session_ends_s = self._session_ends_s
         borrower.on_lost = lambda _cause: owner.connection_lost(None)
         transport.set_protocol(borrower)
         borrower.connection_made(transport)
         await borrower.log_in_again()
         borrower.ensure_open()
-        self._session = borrower.session
+        self._session, self._session_ends_s = borrower.session, borrower.session_ends_s
         self._hold_after(borrower.reauthenticate_after_s)
         borrower.hand_over(owner)
 

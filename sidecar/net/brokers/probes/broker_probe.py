@@ -12,6 +12,7 @@ another IP address. `other_addresses` handles the clients that stay connected to
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
@@ -61,7 +62,7 @@ from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.probes.admission import Admission, Event, State
 from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
 from tidegate.sidecar.net.brokers.probes.probe_trial import ProbeTrial
-from tidegate.sidecar.net.credentials.access import Endpoint
+from tidegate.sidecar.net.credentials.access import Access, Endpoint
 from tidegate.sidecar.net.credentials.sasl import Login
 
 log = logging.getLogger("tidegate.links")
@@ -276,7 +277,12 @@ class BrokerProbe:
                 raise
             connection = await self._connector.open(self.address.server, [other], priority)
         self._surroundings.health.connection_opened(self.node_id, connection.ssl_object)
-        await connection.log_in(login, self._connector.timeout_ms)
+        try:
+            await connection.log_in(login, self._connector.timeout_ms)
+        except BrokerUnavailable as error:
+            if error.cause == "login" and isinstance(login, Access):
+                self._surroundings.health.connection_failed(self.node_id)
+            raise
         # On a SASL listener, a broker accepts only one ApiVersions request before the login.
         if login is not None or (self._connector.access.login is None and self._probe_connection is not None):
             self._node_check.send_node_id_check(connection)
@@ -576,7 +582,7 @@ class BrokerProbe:
                     # Wait long, so that the rate limit leaves connections for discovery. The cluster may have been
                     # formatted again.
                     delay_s = BACKOFF_S_MAX
-                await self._pause(delay_s * (0.5 + random.random()))
+                await self._pause(min(delay_s * (0.5 + random.random()), error.paused_s or math.inf))
                 if not self._is_login_refused:
                     await self.idle_pause.take(SPREAD_S * random.random())
                 continue
@@ -642,7 +648,7 @@ class BrokerProbe:
             if again:
                 # The broker has twice answered ApiVersions and then closed the connection. A broker that had just died
                 # would not have answered again, so treat this as a rejected login.
-                raise BrokerUnavailable("login", str(error)) from error
+                raise BrokerUnavailable("login", str(error), paused_s=error.paused_s) from error
             return await self._open_probe_connection(None, Priority.PROBE, again=True)
         return connection
 
@@ -707,15 +713,15 @@ class BrokerProbe:
         While the broker rejects the sidecar's login, clients are still forwarded to the broker. So this checks every
         `REFUSED_CHECK_S` that the broker is still up, and returns early if it is not.
         """
-        while self._is_login_refused and delay_s > REFUSED_CHECK_S:
-            delay_s -= REFUSED_CHECK_S
+        ends_s = time.monotonic() + delay_s
+        while self._is_login_refused and time.monotonic() + REFUSED_CHECK_S < ends_s:
             await asyncio.sleep(REFUSED_CHECK_S)
             try:
                 (await self.connect(None)).close()
             except BrokerUnavailable as error:
                 self._failed(error)
                 return
-        await asyncio.sleep(delay_s)
+        await asyncio.sleep(ends_s - time.monotonic())
 
     def _failed(self, error: BrokerUnavailable) -> None:
         self.fault = error

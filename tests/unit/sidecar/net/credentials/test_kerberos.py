@@ -211,7 +211,6 @@ async def test_wrong_keytabs(kdc, broker):
 
 async def test_reload_locks_no_account(kdc, monkeypatch):
     monkeypatch.setattr("tidegate.sidecar.core.cluster.new_connections.PAUSE_S_MAX", 0.05)
-    monkeypatch.setattr("tidegate.sidecar.net.health.login_turns.PAUSE_S_MAX", 0.05)
     monkeypatch.setattr("tidegate.sidecar.net.credentials.token_renewal.RETRY_S_MAX", 0.01)
     monkeypatch.setattr("tidegate.sidecar.net.credentials.token_renewal.RETRY_S_MIN", 0.01)
     outdated = kdc.folder / "outdated.keytab"

@@ -1,0 +1,339 @@
+"""How many rejected logins the whole sidecar makes, and which logins a rejection must not stop, in simulated time."""
+
+import asyncio
+import contextlib
+import itertools
+import math
+from functools import partial
+from itertools import pairwise
+
+import pytest
+
+from tests.support.fake_broker import HangUp
+from tests.support.fake_login import SCRAM, FakeSasl
+from tests.support.kafka.ports import free_ports
+from tests.support.simulated_time import elapsed_s, in_simulated_time
+from tests.unit.sidecar.net.brokers.network import plain_login, wait
+from tests.unit.sidecar.net.health.test_trials import reload
+from tests.unit.sidecar.net.simulated_sidecar import CREATE, LIST_OFFSETS, METADATA, simulated, with_logins
+from tidegate.codec.api_keys import ApiKey
+
+OLD, NEW = "secret", "rotated"
+SIZES = pytest.mark.parametrize("broker_count", [3, pytest.param(30, marks=pytest.mark.slow)])
+pytestmark = pytest.mark.ci
+
+
+class Directory:
+    """Checks alice's password for all brokers.
+
+    Attributes:
+        valid: the passwords that it accepts.
+        rejecting: the brokers that reject all of alice's passwords.
+        closes: a rejected login is closed without a response.
+        accepted_s, rejected_s: the time of each of alice's logins.
+    """
+
+    def __init__(self, sidecar):
+        self.valid, self.rejecting, self.closes = {OLD}, set(), False
+        self.accepted_s, self.rejected_s = [], []
+        self._passwords = sidecar.cluster.sasl.passwords
+        for broker in sidecar.brokers.values():
+            broker.on_login = partial(self._before_login, broker.node_id)
+
+    def _before_login(self, node_id, message):
+        _, user, password = message.decode().split("\0")
+        if user != "alice":
+            return
+        is_valid = password in self.valid and node_id not in self.rejecting
+        (self.accepted_s if is_valid else self.rejected_s).append(elapsed_s())
+        self._passwords[user] = password if is_valid else None
+        if self.closes and not is_valid:
+            raise HangUp
+
+    @property
+    def gaps_s(self):
+        return [round(later - earlier, 2) for earlier, later in pairwise(self.rejected_s)]
+
+
+@contextlib.asynccontextmanager
+async def running(network, broker_count=3, identity="client", **options):
+    """Yields a sidecar whose cluster writes a record every 500 ms."""
+    first, *_, last = free_ports(broker_count + 1)
+    listener = {"identity": identity, "node_ports": f"{first}-{last}"}
+    async with simulated(network, broker_count=broker_count, listener=listener, **(options or with_logins())) as found:
+        found.catch_up()
+        yield found
+
+
+@contextlib.asynccontextmanager
+async def traffic(sidecar):
+    """Lets bob create a topic every five seconds, and read it at another broker each time."""
+
+    async def work():
+        for node_id in itertools.cycle(sidecar.brokers):
+            for at, request in ((1, CREATE), (node_id, METADATA)):
+                client = await sidecar.connect(at)
+                await client.log_in("bob")
+                assert await client.ask(request)
+                client.close()
+            await wait(5)
+
+    working = asyncio.create_task(work())
+    yield
+    assert not working.done(), working.exception()
+    working.cancel()
+
+
+async def restart(sidecar, *node_ids):
+    for node_id in node_ids or sidecar.brokers:
+        await sidecar.brokers[node_id].stop()
+        await sidecar.brokers[node_id].start()
+
+
+async def seconds_until(condition):
+    began_s = elapsed_s()
+    while not condition():
+        assert elapsed_s() < began_s + 120
+        await wait(0.05)
+    return round(elapsed_s() - began_s, 2)
+
+
+def is_healthy(sidecar):
+    found = sidecar.app.readiness()
+    return (found.ready, found.guarantee, found.reasons) == (True, "full", ())
+
+
+def logged_in(sidecar):
+    return set(sidecar.app.driver.core.cluster.logged_in)
+
+
+async def is_served(sidecar, node_id):
+    """Returns whether a client without a login of its own gets a response."""
+    client = await sidecar.connect(node_id, first=LIST_OFFSETS)
+    client.close()
+    return bool(client.responses)
+
+
+@SIZES
+@pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "busy"])
+@in_simulated_time
+async def test_early_password_is_tried_once_in_30_s(network, broker_count, is_busy):
+    async with running(network, broker_count) as sidecar:
+        directory = Directory(sidecar)
+        await wait(6)
+        async with traffic(sidecar) if is_busy else contextlib.nullcontext():
+            await reload(sidecar, NEW, 301)
+            assert len(directory.rejected_s) <= 11
+            assert min(directory.gaps_s) >= 30
+            assert "login as 'alice' failed" in str(sidecar.app.readiness().reasons)
+            assert logged_in(sidecar) == set(sidecar.brokers)
+            directory.valid = {NEW}
+            assert await seconds_until(partial(is_healthy, sidecar)) <= 30
+
+
+@SIZES
+@pytest.mark.parametrize(("closes", "first_rejections"), [(False, 2), (True, 4)], ids=["error", "close"])
+@in_simulated_time
+async def test_revoked_password_after_a_restart_of_all_brokers(network, broker_count, closes, first_rejections):
+    async with running(network, broker_count) as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        directory.valid, directory.closes = set(), closes
+        await restart(sidecar)
+        await wait(300)
+        assert min(directory.gaps_s[first_rejections - 1 :]) >= 30
+        assert "the sidecar cannot log in" in str(sidecar.app.readiness().reasons)
+        directory.valid = {OLD}
+        assert await seconds_until(lambda: logged_in(sidecar) == set(sidecar.brokers)) <= 30
+
+
+@in_simulated_time
+async def test_missing_log_head_is_reported_and_fetched_again(network):
+    async with running(network) as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        await reload(sidecar, NEW)
+        for broker in sidecar.brokers.values():
+            for asked in broker.asked_for(ApiKey.DESCRIBE_QUORUM):
+                broker.hang_up(asked.connection)
+        await wait(120)
+        found = sidecar.app.readiness()
+        assert (found.ready, found.guarantee, logged_in(sidecar)) == (True, "degraded", {1, 2, 3})
+        assert "login as 'alice' failed" in found.reasons[0]
+        assert min(directory.gaps_s) >= 30
+        directory.valid = {NEW}
+        assert await seconds_until(partial(is_healthy, sidecar)) <= 30
+
+
+@pytest.mark.parametrize("password", ["corrected", OLD], ids=["new secret", "rotation back"])
+@in_simulated_time
+async def test_other_password_is_used_at_once(network, password):
+    async with running(network) as sidecar:
+        directory = Directory(sidecar)
+        directory.valid.add("corrected")
+        await wait(40)
+        await reload(sidecar, NEW, 65)
+        await reload(sidecar, password, 0.1)
+        assert is_healthy(sidecar)
+
+
+@pytest.mark.parametrize("known_s", [1, 20, 100])
+@in_simulated_time
+async def test_sidecar_starts_before_its_user_exists(network, known_s):
+    options = with_logins()
+    del options["sasl"].passwords["alice"]
+    async with running(network, **options) as sidecar:
+        await wait(known_s)
+        options["sasl"].passwords["alice"] = OLD
+        assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= min(known_s + 7, 16)
+
+
+@contextlib.asynccontextmanager
+async def with_scram(network, user, known_s, identity="client"):
+    """Each broker knows the sidecar's SCRAM user from its time in ``known_s`` on, or else from the start."""
+    security = plain_login("new")
+    security = security.model_copy(update={"sasl": security.sasl.model_copy(update={"mechanism": SCRAM})})
+    create = network.cluster
+
+    async def cluster(*arguments, **options):
+        found = await create(*arguments, **options)
+        for node_id, broker in found.brokers.items():
+            broker.on_login = lambda _, at=node_id: setattr(user, "known_s", known_s.get(at, 0))
+        return found
+
+    network.cluster = cluster
+    sasl = FakeSasl(scram_users=("new",))
+    async with running(network, 3, identity, sasl=sasl, cluster={"security": security}) as sidecar:
+        yield sidecar
+
+
+@pytest.mark.parametrize("late", [(3,), (2, 3)])
+@pytest.mark.parametrize("known_s", [0.5, 40])
+@in_simulated_time
+async def test_late_broker_lacks_the_user_at_the_start(network, user, late, known_s):
+    async with with_scram(network, user, dict.fromkeys(late, known_s)) as sidecar:
+        await wait(known_s)
+        assert (sidecar.app.readiness().ready, 1 in logged_in(sidecar)) == (True, True)
+        assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= min(known_s + 7, 16)
+
+
+@in_simulated_time
+async def test_late_broker_lacks_a_rotated_scram_credential(network, user):
+    known_s = {}
+    async with with_scram(network, user, known_s, "sidecar") as sidecar:
+        await wait(40)
+        known_s[3] = elapsed_s() + 0.5
+        assert not await is_served(sidecar, 3)
+        assert await is_served(sidecar, 2)
+        await wait(1)
+        assert await is_served(sidecar, 3)
+
+
+@in_simulated_time
+async def test_pause_for_scram_grows_to_30_s(network, user):
+    known_s = {}
+    async with with_scram(network, user, known_s) as sidecar:
+        await wait(40)
+        known_s |= dict.fromkeys(sidecar.brokers, math.inf)
+        user.logins.clear()
+        await restart(sidecar)
+        await wait(300)
+        assert len(user.logins) <= 18
+        assert min(later - earlier for earlier, later in pairwise(user.logins[-8:])) >= 29.9
+
+
+@pytest.mark.parametrize("since_s", [0, 40], ids=["from the start", "later"])
+@pytest.mark.parametrize("identity", ["client", "sidecar"])
+@in_simulated_time
+async def test_one_broker_rejects_for_ever(network, identity, since_s):
+    async with running(network, 4, identity) as sidecar:
+        directory = Directory(sidecar)
+        await wait(since_s)
+        directory.rejecting = {4}
+        await restart(sidecar, 4)
+        for _ in range(5):
+            await wait(17)
+            await restart(sidecar, 2, 3)
+            assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= 7
+            assert identity == "client" or await is_served(sidecar, 2)
+        directory.valid.add(NEW)
+        await reload(sidecar, NEW, 0)
+        await restart(sidecar, 2, 3)
+        assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= 7
+
+
+@in_simulated_time
+async def test_one_broker_does_not_take_every_attempt(network):
+    async with running(network, 4) as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        directory.rejecting = {1}
+        await restart(sidecar, 1)
+        await wait(40)
+        directory.valid = set()
+        await restart(sidecar, 2, 3, 4)
+        await wait(200)
+        directory.valid = {OLD}
+        assert await seconds_until(lambda: logged_in(sidecar) == {2, 3, 4}) <= 60
+
+
+@in_simulated_time
+async def test_short_fault_that_closes_logins_starts_no_pause(network):
+    async with running(network, identity="sidecar") as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        directory.valid, directory.closes = set(), True
+        asyncio.get_running_loop().call_later(0.5, directory.valid.add, OLD)
+        assert not await is_served(sidecar, 2)
+        await wait(1)
+        assert await is_served(sidecar, 2)
+
+
+@in_simulated_time
+async def test_own_login_of_a_client_is_forwarded_during_the_pause(network):
+    async with running(network) as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        directory.valid = set()
+        await restart(sidecar)
+        await wait(10)
+        directory.valid = {OLD}
+        client = await sidecar.connect(2)
+        await client.log_in("alice")
+        assert await client.ask(METADATA)
+
+
+@in_simulated_time
+async def test_clients_that_use_the_login_of_the_sidecar_share_the_pause(network):
+    async with running(network, identity="sidecar") as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        connected = await sidecar.connect(2)
+        await reload(sidecar, NEW)
+        for node_id in (1, 2, 3) * 20:
+            assert not await is_served(sidecar, node_id)
+            await wait(1)
+        assert await connected.ask(METADATA)
+        assert min(directory.gaps_s) >= 30
+        directory.valid = {NEW}
+        await wait(30)
+        assert [await is_served(sidecar, node_id) for node_id in (1, 2, 3)] == [True] * 3
+
+
+@in_simulated_time
+async def test_reauthentication_waits_for_the_end_of_the_pause(network):
+    async with running(network, identity="sidecar", **with_logins(lifetime_ms=600_000)) as sidecar:
+        directory = Directory(sidecar)
+        client = await sidecar.connect(2)
+        await wait(440)
+        await reload(sidecar, NEW, 75)
+        assert await client.ask(METADATA)
+        assert (min(directory.gaps_s), logged_in(sidecar)) == (30, {1, 2, 3})
+        directory.valid = {NEW}
+        await wait(60)
+        before = len(directory.accepted_s)
+        assert await client.ask(METADATA)
+        assert len(directory.accepted_s) > before
+        await wait(60)
+        assert is_healthy(sidecar)
+        assert not any(count for (_, cause), count in sidecar.counters.closed.items() if cause == "login")
