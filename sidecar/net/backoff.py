@@ -13,7 +13,8 @@ BACKOFF_S_MIN: Final = 0.05
 BACKOFF_S_MAX: Final = 1.0
 LOGIN_BACKOFF_S_MAX: Final = 10.0
 """The longest delay after a rejected login. With a wrong password, many sidecars would otherwise keep the brokers
-busy.
+busy. This backoff limits the logins that `LoginAttempts` does not pause, such as those of a sidecar that has just
+started.
 """
 LOGIN_BACKOFF_FACTOR: Final = 32
 """The first delay after a rejected login is this many times `BACKOFF_S_MIN`.

@@ -9,7 +9,7 @@ ends the report of a failure:
     a client's connection fails     a trial follows, once the backoff after the last trial is over
     the configuration is reloaded   a trial follows at once
     a trial fails                   the failure is reported, and the next trial follows after 1, 2, 4 ... 30 s
-    a trial's login fails           the failure is reported, the next trial follows after 30 s, and brokers take turns
+    a trial's login fails           the failure is reported, and the next trial follows after 30 s
     a trial succeeds                the failure is no longer reported
 
 This module has no clock and no socket. `net/health` makes the trials.
@@ -27,7 +27,7 @@ PAUSE_S_MIN: Final = 1.0
 PAUSE_S_MAX: Final = 30.0
 """The longest backoff between two trials.
 
-It always applies after a failed login, because many rejected logins in a short time may lock out the user.
+It always applies after a failed login, which may also have failed at the issuer of an OAuth token or at the KDC.
 """
 NAMED_MAX: Final = 10
 """A report lists the ids of at most this many brokers. With more brokers, it gives only their number."""

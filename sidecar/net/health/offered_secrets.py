@@ -34,7 +34,7 @@ from tidegate.sidecar.core.cluster.ids import is_bootstrap
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, NotLoggedIn
 from tidegate.sidecar.net.credentials.access import Access
-from tidegate.sidecar.net.credentials.login_attempts import PAUSE_S
+from tidegate.sidecar.net.credentials.login_attempts import CLOSES_MAX, PAUSE_S
 
 log = logging.getLogger("tidegate.access")
 
@@ -44,11 +44,6 @@ REVIEW_INTERVAL_S: Final = 0.5
 RESULT_S: Final = 2.5
 """How long the answer to an offer waits for the test logins, and then for the probes to log in. The client waits 3
 s.
-"""
-CLOSES_MAX: Final = 3
-"""After this many closed logins in a row, the tests of a secret are paused.
-
-Some services reject a login only by closing the connection, and lock an account after a few failed logins.
 """
 CLOSE_GAP_S: Final = 0.9
 """The minimum time between a closed login and the next test of the same secret.

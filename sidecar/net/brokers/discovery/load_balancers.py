@@ -22,7 +22,11 @@ FIRST_CLIENT_S: Final = 5.0
 FURTHER_CLIENT_S: Final = 30.0
 """The minimum time between two requests while clients stay connected."""
 REJECTED_S: Final = 900.0
-"""How long a secret is not tried again after a bootstrap server has rejected it. Rejections can lock the account."""
+"""How long the load balancers are not asked after one of them has rejected the sidecar's secret.
+
+It is longer than the pause of `LoginAttempts`, because a load balancer that leads to another cluster rejects for ever,
+and the sidecar works without its response.
+"""
 
 
 class LoadBalancers:

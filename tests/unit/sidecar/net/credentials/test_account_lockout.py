@@ -115,7 +115,7 @@ async def is_served(sidecar, node_id):
 
 
 @SIZES
-@pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "busy"])
+@pytest.mark.parametrize("is_busy", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["idle", "busy"])
 @in_simulated_time
 async def test_early_password_is_tried_once_in_30_s(network, broker_count, is_busy):
     async with running(network, broker_count) as sidecar:
