@@ -85,8 +85,12 @@ async def traffic(sidecar):
 
 
 async def restart(sidecar, *node_ids):
-    for node_id in node_ids or sidecar.brokers:
+    node_ids = node_ids or tuple(sidecar.brokers)
+    for node_id in node_ids:
         await sidecar.brokers[node_id].stop()
+    await wait(0.1)
+    assert logged_in(sidecar).isdisjoint(node_ids)
+    for node_id in node_ids:
         await sidecar.brokers[node_id].start()
 
 
