@@ -91,7 +91,8 @@ def test_guarantee_outlives_a_rotation(cluster, store, sessions_end, capfd, capl
         if sessions_end == "before":
             logins = cluster.passwords.logins["alice"]
             cluster.restart_brokers()
-            until(lambda: cluster.passwords.logins["alice"] >= logins + 4)
+            # After the second rejection, the sidecar has paused its logins at all brokers.
+            until(lambda: cluster.passwords.logins["alice"] >= logins + 2)
         admin = factory.admin(cluster.config(password=NEW))
         if sessions_end == "after":
             cluster.restart_brokers()
