@@ -275,6 +275,12 @@ class Access:
         other._is_offered = True
         return other
 
+    def end_pause(self, secret: str) -> None:
+        """Lets the result of `with_secret` log in with ``secret`` at once, even if a broker has just rejected it."""
+        # A client secret has no pause here, because `with_secret` creates a new source of OAuth tokens.
+        if self._prepared.tokens is None:
+            self._attempts.end_pause(replace(self.current(), password=secret))
+
     def take_login(self, other: "Access") -> ClusterSecurity:
         """Uses the SASL credentials of ``other`` for all further logins, and returns the updated section
         `cluster.security`.

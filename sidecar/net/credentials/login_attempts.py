@@ -144,8 +144,8 @@ class LoginAttempts:
         return verdicts is not None and verdicts.is_rejected
 
     def end_pause(self, credentials: Credentials) -> None:
-        """Allows the next login with these credentials at once. Call this if the secret may have changed although the
-        credentials are equal, as with a new keytab.
+        """Allows the next login with these credentials at once. Call this if there is a reason to expect another
+        result, such as a new keytab.
         """
         if (verdicts := self._by_secret.get(_secret_of(credentials))) is not None:
             verdicts.end_pause()

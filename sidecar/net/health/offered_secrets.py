@@ -193,8 +193,10 @@ class OfferedSecrets:
         is_new = secret not in self._spares
         history = self._spares.pop(secret, _History())
         if secret == self._replaced:
+            # The rotation has probably been undone.
             self._replaced = None
             history = _History()
+            self._access.end_pause(secret)
         self._spares[secret] = history
         self._spares = dict(list(self._spares.items())[-SPARES_MAX:])
         if is_new:

@@ -251,3 +251,15 @@ async def test_result_waits_for_a_real_broker(network):
         delay(kafka.brokers[1], ApiKey.DESCRIBE_CLUSTER, 0.3)
         assert await kafka.offer(NEW)
         assert max(kafka.known.logged_in) > 0
+
+
+@BOTH_IDENTITIES
+@in_simulated_time
+async def test_undone_rotation_does_not_wait_for_the_pause(network, identity):
+    async with service(network, identity) as kafka:
+        for password in (NEW, FORMER):
+            kafka.valid = {password}
+            assert await kafka.offer(password)
+        await kafka.restart()
+        await wait(6)
+        assert set(kafka.known.logged_in) == {1, 2, 3}
