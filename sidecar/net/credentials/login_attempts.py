@@ -74,7 +74,7 @@ class _Verdicts:
     Attributes:
         chances: how many further brokers must reject the secret before the pause stops all logins.
         is_rejected: whether the most recent login that got a response, at any broker, was rejected.
-        rejection: the error of the most recent login that counts as rejected.
+        last_error: the error of the most recent login that counts as rejected.
         token: the OAuth token of that login.
         doubted_s: the time of the first rejection in the present series, from which the pause for SCRAM grows.
         closes: how many logins in a row the brokers have closed. Logins that overlap count as one.
@@ -85,7 +85,7 @@ class _Verdicts:
 
     chances: int = 1
     is_rejected: bool = False
-    rejection: LoginFailed | LoginClosed | None = None
+    last_error: LoginFailed | LoginClosed | None = None
     token: str = field(default="", repr=False)
     accepted_s: float = -math.inf
     doubted_s: float = -math.inf
@@ -175,8 +175,8 @@ class LoginAttempts:
             raise
         except BaseException:
             # The login has timed out or was cancelled, but the broker may still reject it.
-            if not verdicts.chances and verdicts.rejection is not None:
-                self._record_rejection(verdicts, broker, credentials, verdicts.rejection)
+            if not verdicts.chances and verdicts.last_error is not None:
+                self._record_rejection(verdicts, broker, credentials, verdicts.last_error)
             raise
         else:
             self._record_acceptance(verdicts, broker)
@@ -197,9 +197,9 @@ class LoginAttempts:
             now_s = _now_s()
             is_expendable = credentials.is_trial or broker in self._rejected_s
             if now_s < verdicts.paused_until_s and (is_expendable or not verdicts.chances):
-                assert verdicts.rejection is not None, "only a rejection starts a pause"
+                assert verdicts.last_error is not None, "only a rejection starts a pause"
                 _add(verdicts.waiting, broker)
-                raise LoginPaused(verdicts.rejection, verdicts.paused_until_s - now_s)
+                raise LoginPaused(verdicts.last_error, verdicts.paused_until_s - now_s)
             if verdicts.works and not (is_expendable or verdicts.closes) and now_s < verdicts.accepted_s + RECENT_S:
                 break
             begins_s = verdicts.turn_ends_s
@@ -254,7 +254,7 @@ class LoginAttempts:
             _add(self._rejecting_from_start, broker)
         if self._is_exempt(verdicts, broker):
             return
-        if verdicts.rejection is None or (is_news and verdicts.works):
+        if verdicts.last_error is None or (is_news and verdicts.works):
             verdicts.doubted_s = now_s
         if is_news:
             verdicts.chances = max(0, verdicts.chances - 1)
@@ -262,7 +262,7 @@ class LoginAttempts:
         if _is_scram(credentials):
             pause_s = min(max(now_s - verdicts.doubted_s, SCRAM_PAUSE_S_MIN), PAUSE_S)
         verdicts.paused_until_s = now_s + pause_s
-        verdicts.rejection, verdicts.token = error, credentials.token
+        verdicts.last_error, verdicts.token = error, credentials.token
         verdicts.waiting.clear()
 
     def _record_acceptance(self, verdicts: _Verdicts, broker: Hashable) -> None:
@@ -284,7 +284,7 @@ class LoginAttempts:
         self._by_secret[secret] = verdicts
         if len(self._by_secret) > _SECRETS_MAX:
             del self._by_secret[next(iter(self._by_secret))]
-        if verdicts.rejection is not None and credentials.token != verdicts.token:
+        if verdicts.last_error is not None and credentials.token != verdicts.token:
             verdicts.token = credentials.token
             verdicts.end_pause()
         return verdicts

@@ -25,10 +25,12 @@ from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import FrameReader
 from tidegate.codec.headers import peek_request, response_body_offset
+from tidegate.config.files import Inline
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
 from tidegate.sidecar.net.clients.connection import Client
 from tidegate.sidecar.net.tls import open_tls
+from tidegate.sidecar.reloading import SecurityFiles
 
 PEER = "127.0.0.1:50000"
 ORDERS = {"topics": [{"name": "orders"}]}
@@ -61,6 +63,17 @@ def with_logins(**sasl):
 async def instant():
     """Returns when the sidecar and its peers have done all that needs no timer."""
     await wait(1e-5)
+
+
+async def reload(sidecar, password=None, wait_s=2):
+    """Simulated time would not wait for the thread of a real reload."""
+    former = config = sidecar.app.config
+    if password is not None:
+        sasl = config.cluster.security.sasl.model_copy(update={"password_file": Inline("the test", password)})
+        security = config.cluster.security.model_copy(update={"sasl": sasl})
+        config = config.model_copy(update={"cluster": config.cluster.model_copy(update={"security": security})})
+    sidecar.app.reconfigure(config, SecurityFiles(config, former))
+    await wait(wait_s)
 
 
 class _Accepted(socket.socket):

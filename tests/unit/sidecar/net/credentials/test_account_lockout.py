@@ -14,8 +14,7 @@ from tests.support.fake_login import SCRAM, FakeSasl
 from tests.support.kafka.ports import free_ports
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import plain_login, wait
-from tests.unit.sidecar.net.health.test_trials import reload
-from tests.unit.sidecar.net.simulated_sidecar import CREATE, LIST_OFFSETS, METADATA, simulated, with_logins
+from tests.unit.sidecar.net.simulated_sidecar import CREATE, LIST_OFFSETS, METADATA, reload, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
 
 OLD, NEW = "secret", "rotated"

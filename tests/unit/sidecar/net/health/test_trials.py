@@ -9,11 +9,9 @@ import pytest
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import SILENCE, ignore, logged, wait
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.simulated_sidecar import METADATA, VERSIONS, simulated, with_logins
+from tests.unit.sidecar.net.simulated_sidecar import METADATA, VERSIONS, reload, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.config.files import Inline
-from tidegate.sidecar.reloading import SecurityFiles
 
 FIRST = "127.0.0.1", 9001
 REFUSED = OSError(errno.ECONNREFUSED, "Connection refused")
@@ -36,17 +34,6 @@ async def fail_once(sidecar, first=VERSIONS, patience_s=2):
     await wait(patience_s)
     assert client.responses == []
     client.close()
-
-
-async def reload(sidecar, password=None, wait_s=2):
-    """Simulated time would not wait for the thread of a real reload."""
-    former = config = sidecar.app.config
-    if password is not None:
-        sasl = config.cluster.security.sasl.model_copy(update={"password_file": Inline("the test", password)})
-        security = config.cluster.security.model_copy(update={"sasl": sasl})
-        config = config.model_copy(update={"cluster": config.cluster.model_copy(update={"security": security})})
-    sidecar.app.reconfigure(config, SecurityFiles(config, former))
-    await wait(wait_s)
 
 
 def reject_logins(sidecar, node_ids, response_s=0.0):
