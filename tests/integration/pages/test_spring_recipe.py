@@ -1,11 +1,12 @@
-"""The recipe for Spring Boot runs as it is printed, but without TLS. A script replaces Maven and the application."""
+"""The recipe for Spring Boot runs as it is printed, but without TLS. A script that starts JUnit replaces Maven."""
 
 import re
-import sys
+import shlex
 
 import pytest
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
+from tests.integration.frameworks.spring_suite import ALL_PASSED, WITHOUT_RECIPE, build_suite
 from tests.support.kafka import KafkaCluster
 from tests.support.recipes import ROOT, blocks, commands, run_in_shell, section
 
@@ -13,15 +14,7 @@ pytestmark = pytest.mark.kafka
 
 RECIPE = ROOT / "docs/reference/logins.md", "Spring Boot and Quarkus"
 PASSWORD = "orders-secret"
-MAVEN = f"""#!{sys.executable}
-import os
-from confluent_kafka.admin import AdminClient, NewTopic
-
-# Spring Boot prefers this variable to the application's files.
-admin = AdminClient({{"bootstrap.servers": os.environ["SPRING_KAFKA_BOOTSTRAP_SERVERS"]}})
-admin.create_topics([NewTopic("orders", 1, 1)], request_timeout=30)["orders"].result()
-print("topics:", *admin.list_topics(timeout=30).topics)
-"""
+LAG_MS = 500
 
 
 def test_application_with_its_own_variable_gets_the_full_guarantee(tmp_path, monkeypatch):
@@ -31,14 +24,15 @@ def test_application_with_its_own_variable_gets_the_full_guarantee(tmp_path, mon
     (grant,) = commands(ROOT / "docs/security.md", "Which ACLs does the sidecar need?")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("KAFKA_PASSWORD", PASSWORD)
-    (tmp_path / "mvn").write_text(MAVEN)
-    (tmp_path / "mvn").chmod(0o755)
     # Clients of the listener without a login are super users.
     (tmp_path / "admin.properties").write_text("security.protocol=PLAINTEXT\n")
 
     with KafkaCluster(controllers=1, brokers=1, overrides={"allow.everyone.if.no.acl.found": "false"}) as kafka:
         # The application has no login of its own, so it fails if it connects to this address.
         monkeypatch.setenv("SPRING_KAFKA_BOOTSTRAP_SERVERS", kafka.sasl_bootstrap)
+        suite = build_suite(tmp_path, "shop", kafka.sasl_bootstrap, WITHOUT_RECIPE)
+        (tmp_path / "mvn").write_text(f"#!/bin/sh\nexec {shlex.join(suite)}\n")
+        (tmp_path / "mvn").chmod(0o755)
         properties = properties.replace("kafka-1.example.com:9093", kafka.sasl_bootstrap)
         (tmp_path / "client.properties").write_text(properties.replace("SASL_SSL", "SASL_PLAINTEXT"))
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
@@ -46,9 +40,10 @@ def test_application_with_its_own_variable_gets_the_full_guarantee(tmp_path, mon
         user = UserScramCredentialUpsertion("orders", credential, PASSWORD.encode())
         admin.alter_user_scram_credentials([user])["orders"].result()
         own_acl = "kafka-acls.sh --bootstrap-server kafka:9092 --add --allow-principal User:orders"
-        own_acl += " --operation Create --topic orders"
+        own_acl += " --operation All --resource-pattern-type prefixed --topic shop --group shop"
         acls = "\n".join([own_acl, grant.replace("User:tidegate", "User:orders")])
         run_in_shell(acls.replace("kafka:9092", kafka.bootstrap), kafka, tmp_path)
         kafka.wait_caught_up(effective=True)
+        kafka.lag(LAG_MS)
 
-        assert "topics: orders" in run_in_shell(run.replace(" -- ", " --require-guarantee full -- "), kafka, tmp_path)
+        assert ALL_PASSED in run_in_shell(run.replace(" -- ", " --require-guarantee full -- "), kafka, tmp_path)

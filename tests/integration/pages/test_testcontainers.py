@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.frameworks.spring_suite import ALL_PASSED, WITHOUT_RECIPE, build_suite
 from tests.support.kafka.jars import exactly, jars
 from tests.support.kafka.java import JVM_FLAGS, TOOL_TIMEOUT_S
 from tests.support.programs import program
@@ -22,14 +23,6 @@ pytestmark = pytest.mark.slow
 
 LAG_MS = 500
 JUNIT = "org.junit.platform:junit-platform-console-standalone:1.14.2"
-SPRING = [
-    *(
-        f"org.springframework:spring-{name}:6.2.11"
-        for name in ("aop", "beans", "context", "core", "expression", "jcl", "test")
-    ),
-    *(f"io.micrometer:micrometer-{name}:1.15.4" for name in ("commons", "observation")),
-]
-"""The libraries with which Spring Boot 3.5 caches a test's context."""
 PYTHON_CONTAINER = """
 import os
 
@@ -83,34 +76,6 @@ import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 import org.junit.jupiter.api.*;
-import org.springframework.beans.factory.annotation.Value;
-import org.springframework.context.ApplicationContext;
-import org.springframework.context.annotation.Configuration;
-import org.springframework.test.context.junit.jupiter.SpringJUnitConfig;
-
-@Configuration
-class Shop {
-    @Value("${spring.kafka.bootstrap-servers}") String address;
-}
-
-/** The subclasses share one cached context, which keeps the address that the first of them got. */
-@SpringJUnitConfig(Shop.class)
-abstract class ShopTest extends SpringKafkaTest {
-    static final Set<Shop> SHOPS = new HashSet<>();
-
-    @Test
-    void throughTheSidecar(ApplicationContext context) throws Exception {
-        Shop shop = context.getBean(Shop.class);
-        SHOPS.add(shop);
-        Assertions.assertEquals(1, SHOPS.size());
-        Assertions.assertEquals(bootstrap, shop.address);
-        OrdersTest.createAndDescribe(shop.address, 1);
-    }
-}
-
-class BillsTest extends ShopTest {}
-
-class RefundsTest extends ShopTest {}
 
 class OrdersTest extends KafkaTest {
     static void createAndDescribe(String address, int times) throws Exception {
@@ -145,14 +110,14 @@ class OrdersTest extends KafkaTest {
 """
 
 
-def run(command, folder, brokers):
+def run(command, folder, brokers, exit_code=0):
     """Returns the output of a command. A sidecar shares its standard error, so this also waits for the sidecar."""
     path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
     environment = {**os.environ, "PATH": path, "BROKERS": brokers}
     done = subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, timeout=TOOL_TIMEOUT_S, check=False
     )
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == exit_code, done.stdout + done.stderr
     return done.stdout
 
 
@@ -170,25 +135,44 @@ def test_python_recipe(tmp_path):
 
 @pytest.mark.kafka
 def test_java_recipe(kafka, tmp_path):
-    recipe, for_spring = blocks("java", heading="Testcontainers")
-    sources = {
-        "KafkaTest.java": recipe,
-        "SpringKafkaTest.java": for_spring,
-        "OrdersTest.java": JAVA_TESTS,
-        "KafkaContainer.java": JAVA_CONTAINER,
-    }
+    recipe, _ = blocks("java", heading="Testcontainers")
+    sources = {"KafkaTest.java": recipe, "OrdersTest.java": JAVA_TESTS, "KafkaContainer.java": JAVA_CONTAINER}
     for name, source in sources.items():
         (tmp_path / name).write_text(source)
     program("mvn", "Maven")
-    class_path = ["-cp", os.pathsep.join([".", f"{exactly([JUNIT, *SPRING])}/*", f"{jars(kafka.version)}/*"])]
+    class_path = ["-cp", os.pathsep.join([".", f"{exactly([JUNIT])}/*", f"{jars(kafka.version)}/*"])]
     run([program("javac", "a JDK"), "-proc:none", "-d", ".", *class_path, *sources], tmp_path, kafka.bootstrap)
     java = ["java", *JVM_FLAGS, *class_path]
     kafka.lag_everywhere(LAG_MS)
 
-    junit = ["org.junit.platform.console.ConsoleLauncher", "execute"]
-    junit += [f"--select-class={name}" for name in ("OrdersTest", "BillsTest", "RefundsTest")]
-    assert " 4 tests successful" in run([*java, *junit], tmp_path, kafka.bootstrap)
+    junit = ["org.junit.platform.console.ConsoleLauncher", "execute", "--select-class=OrdersTest"]
+    assert " 2 tests successful" in run([*java, *junit], tmp_path, kafka.bootstrap)
 
     host, _, port = run([*java, "OrdersTest"], tmp_path, kafka.bootstrap).split()[-1].rpartition(":")
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection((host, int(port)), PATIENCE_S).close()
+
+
+@pytest.mark.kafka
+def test_spring_boot_recipe(kafka, topic_name, tmp_path):
+    recipe, for_spring = blocks("java", heading="Testcontainers")
+    sources = {
+        "KafkaTest.java": recipe,
+        "SpringKafkaTest.java": for_spring,
+        "Base.java": "abstract class Base extends SpringKafkaTest {}",
+        "KafkaContainer.java": JAVA_CONTAINER,
+    }
+    suite = build_suite(tmp_path, topic_name, kafka.bootstrap, sources)
+    kafka.lag_everywhere(LAG_MS)
+    assert ALL_PASSED in run(suite, tmp_path, kafka.bootstrap)
+
+
+@pytest.mark.kafka
+def test_spring_boot_without_the_recipe(kafka, topic_name, tmp_path):
+    """`KafkaTemplate` and the listeners retry until their topics are visible, but `KafkaAdmin` does not."""
+    suite = build_suite(tmp_path, topic_name, kafka.bootstrap, WITHOUT_RECIPE)
+    kafka.lag_everywhere(LAG_MS)
+    output = run(suite, tmp_path, kafka.bootstrap, exit_code=1)
+    failures = output.partition("\nFailures (1):\n")[2]
+    assert "TopicsTest:newTopicsAreFound" in failures, output
+    assert "UnknownTopicOrPartitionException" in failures, output

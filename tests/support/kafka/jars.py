@@ -79,14 +79,23 @@ def jars(version: str) -> Path:
 
 def exactly(artifacts: Sequence[str]) -> Path:
     """Returns a folder with these jars, each `GROUP:NAME:VERSION`, without those that they depend on. As `jars`."""
+    return _folder_with(artifacts, DEPENDENCY.replace("</dependency>", f"{NO_OTHERS}</dependency>"))
+
+
+def with_dependencies(artifacts: Sequence[str]) -> Path:
+    """Returns a folder with these jars, each `GROUP:NAME:VERSION`, and with those that they depend on. As `jars`."""
+    return _folder_with(artifacts, DEPENDENCY)
+
+
+def _folder_with(artifacts: Sequence[str], template: str) -> Path:
+    dependencies = [template.format(*artifact.split(":")) for artifact in artifacts]
     folder = kafka_dir()
-    libs = folder / f"libs-{hashlib.sha256(' '.join(artifacts).encode()).hexdigest()[:12]}"
+    libs = folder / f"libs-{hashlib.sha256(''.join(dependencies).encode()).hexdigest()[:12]}"
     folder.mkdir(parents=True, exist_ok=True)
     with open(libs.with_suffix(".lock"), "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not libs.exists():
-            alone = DEPENDENCY.replace("</dependency>", f"{NO_OTHERS}</dependency>")
-            _download(libs, [alone.format(*artifact.split(":")) for artifact in artifacts], ", ".join(artifacts))
+            _download(libs, dependencies, ", ".join(artifacts))
     return libs
 
 
