@@ -43,15 +43,16 @@ def archive_path(version: str) -> Path:
 class Java:
     """Runs Java programs of one Kafka version, with log level WARN to standard error."""
 
-    def __init__(self, version: str, folder: Path) -> None:
+    def __init__(self, version: str, folder: Path, *, more_jars: Path | None = None) -> None:
         """Downloads the jars if necessary, and writes the log configuration.
 
         Args:
             version: of Kafka.
             folder: for the log configuration and compiled classes.
+            more_jars: a folder with jars that Kafka's nodes and tools do not need, such as those of Kafka Streams.
         """
         self.version = version
-        self._libs = jars(version)
+        self._jars = os.pathsep.join(f"{libs}/*" for libs in (jars(version), more_jars) if libs)
         self._folder = folder
         (folder / "log4j2.yaml").write_text(LOG4J2)
         (folder / "log4j.properties").write_text(LOG4J1)
@@ -117,7 +118,7 @@ class Java:
         digest = hashlib.sha256(source.read_bytes()).hexdigest()[:16]
         classes = self._folder / f"classes-{source.stem}-{digest}-{self.version}"
         if not classes.exists():
-            paths = ["-d", str(classes), "-cp", f"{self._libs}/*", "-sourcepath", str(source.parent)]
+            paths = ["-d", str(classes), "-cp", self._jars, "-sourcepath", str(source.parent)]
             command = [program("javac", "a JDK"), "-nowarn", "-implicit:class", *paths, str(source)]
             compiled = subprocess.run(command, capture_output=True, text=True, timeout=TOOL_TIMEOUT_S, check=False)
             if compiled.returncode:
@@ -126,7 +127,7 @@ class Java:
 
     def _command(self, main_class: str, args: Sequence[str], classes: Path | None, flags: Sequence[str]) -> list[str]:
         # The archive is only used if its class path comes first.
-        class_path = f"{self._libs}/*" if classes is None else f"{self._libs}/*{os.pathsep}{classes}"
+        class_path = self._jars if classes is None else f"{self._jars}{os.pathsep}{classes}"
         archive = archive_path(self.version)
         if archive.exists():
             flags = (*flags, f"-XX:SharedArchiveFile={archive}", *QUIET)
