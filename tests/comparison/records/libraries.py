@@ -11,6 +11,7 @@ client, which is also its client id, its group, its transactional id, and the to
 | `abort FIRST COUNT SIZE` | the same in a transaction that is aborted once the broker has all its records |
 | `poll` | it asks for the metadata of its topic by name, until the library says that the topic is unknown |
 | `close` | it flushes and closes its producer |
+| `call NUMBER METHOD [TOPIC]` | it calls one of the methods below at once, even if other calls have not returned |
 
 The first `send` makes the client's producer. Outside of transactions, the records go to the comma-separated `TOPICS` in
 turn. A library ignores an option for which it has no setting.
@@ -23,12 +24,24 @@ turn. A library ignores an option for which it has no setting.
 | `old-protocol` | sarama sends no ApiVersions, and has its default client id |
 | `no-retries` | the producer never sends a record twice |
 
-The reports are `acknowledged NUMBER`, `failed NUMBER ERROR`, `consumed NUMBER`, `joined` and `gone`. After a failed
-transaction, the next one has a new producer. A transaction's records are acknowledged when it has ended as ordered.
-Its first record has a Produce request of its own, because a single batch could not be torn.
+All calls of a client share one admin client and one producer, as the tests of a parallel test suite do. That producer
+is not the one that `send` uses. A call ends with the report `returned NUMBER`, followed by its error if it has failed.
+
+| Method | Meaning |
+|---|---|
+| `connect` | makes the admin client and the producer; in Go they also share their connections |
+| `create TOPIC` | creates a topic with one partition and one replica |
+| `write TOPIC` | produces one record, and waits for the acknowledgement |
+| `delete TOPIC` | deletes a topic |
+| `disconnect` | closes the admin client and the producer |
+
+The other reports are `acknowledged NUMBER`, `failed NUMBER ERROR`, `consumed NUMBER`, `joined` and `gone`. After a
+failed transaction, the next one has a new producer. A transaction's records are acknowledged when it has ended as
+ordered. Its first record has a Produce request of its own, because a single batch could not be torn.
 """
 
 import contextlib
+import itertools
 import os
 import subprocess
 import sys
@@ -36,6 +49,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Sequence
+from concurrent.futures import Future
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
@@ -90,6 +104,7 @@ class Library:
         if has_low_priority:
             _lower_priority(self._process.pid)
         self._clients: dict[str, DrivenClient] = {}
+        self._ordering = threading.Lock()
         self._log: deque[str] = deque(maxlen=LOG_LINES)
         self._readers = [
             threading.Thread(target=self._read_reports, name=f"reports of {name}"),
@@ -114,9 +129,10 @@ class Library:
         return client
 
     def order(self, *words: object) -> None:
-        """Sends a line; raises as `check`."""
+        """Sends a line, from any thread; raises as `check`."""
         self.check()
-        print(*words, file=self._process.stdin, flush=True)
+        with self._ordering:
+            print(*words, file=self._process.stdin, flush=True)
 
     def check(self) -> None:
         """Raises LibraryError if the process has ended: its records would count as failed on both routes alike."""
@@ -174,6 +190,8 @@ class DrivenClient:
         self.transactions: list[range] = []
         self.aborted: set[int] = set()
         self._sent_s: list[float] = []
+        self._calls: dict[int, Future[str]] = {}
+        self._call_numbers = itertools.count()
         self._closing = self._given_up = False
 
     @property
@@ -198,6 +216,13 @@ class DrivenClient:
                 self.aborted.update(self.transactions[-1])
         self.library.order(self.name, "abort" if first in self.aborted else "send", first, count, size)
 
+    def call(self, method: str, *arguments: str) -> Future[str]:
+        """Orders a call, from any thread. The future's result is the call's error, which is empty after a success."""
+        number = next(self._call_numbers)
+        returned = self._calls[number] = Future()
+        self.library.order(self.name, "call", number, method, *arguments)
+        return returned
+
     def close(self) -> None:
         """Orders the producer to flush and close, unless that was done."""
         if not self._closing:
@@ -218,6 +243,8 @@ class DrivenClient:
                 self.errors[int(number)] = " ".join(error)
             case ["consumed", number]:
                 self.consumed.add(int(number))
+            case ["returned", number, *error]:
+                self._calls.pop(int(number)).set_result(" ".join(error))
             case ["joined"]:
                 self.joins += 1
             case ["gone"]:

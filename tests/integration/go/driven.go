@@ -20,6 +20,7 @@ type driven struct {
 	mode      string
 	topics    []string
 	options   []string
+	shared    sharedClient // nil until the call `connect`
 }
 
 func (d *driven) has(option string) bool {
@@ -40,17 +41,26 @@ type drivenProducer interface {
 	close()
 }
 
+// sharedClient is the admin client and the producer that all calls of a client share.
+type sharedClient interface {
+	create(topic string) error
+	write(topic string) error
+	delete(topic string) error
+	disconnect() error
+}
+
 type library struct {
 	open    func(*driven) (drivenProducer, error)
 	consume func(*driven)
 	// isGone asks for the client's topic by name, and returns whether the library says that it is unknown.
-	isGone func(*driven) bool
+	isGone  func(*driven) bool
+	connect func(*driven) (sharedClient, error)
 }
 
 var libraries = map[string]library{
-	"franz-go": {openFranz, consumeFranz, isGoneForFranz},
-	"sarama":   {openSarama, consumeSarama, isGoneForSarama},
-	"kafka-go": {openKafkaGo, consumeKafkaGo, isGoneForKafkaGo},
+	"franz-go": {openFranz, consumeFranz, isGoneForFranz, connectFranz},
+	"sarama":   {openSarama, consumeSarama, isGoneForSarama, connectSarama},
+	"kafka-go": {openKafkaGo, consumeKafkaGo, isGoneForKafkaGo, connectKafkaGo},
 }
 
 func (d *driven) say(words ...any) {
@@ -105,6 +115,8 @@ func (d *driven) work(with library, queue <-chan []string) {
 		switch order[0] {
 		case "consume":
 			go with.consume(d)
+		case "call":
+			go d.call(with, order[1], order[2], order[3:])
 		case "poll":
 			for !with.isGone(d) {
 				time.Sleep(50 * time.Millisecond)
@@ -123,6 +135,29 @@ func (d *driven) work(with library, queue <-chan []string) {
 			}
 		}
 	}
+}
+
+func (d *driven) call(with library, number, method string, arguments []string) {
+	var err error
+	switch method {
+	case "connect":
+		d.shared, err = with.connect(d)
+	case "create":
+		err = d.shared.create(arguments[0])
+	case "write":
+		err = d.shared.write(arguments[0])
+	case "delete":
+		err = d.shared.delete(arguments[0])
+	case "disconnect":
+		err = d.shared.disconnect()
+	default:
+		err = fmt.Errorf("no method %s", method)
+	}
+	if err != nil {
+		d.say("returned", number, strings.ReplaceAll(err.Error(), "\n", " "))
+		return
+	}
+	d.say("returned", number)
 }
 
 // send returns the producer for the next records; nil if a new one is needed.

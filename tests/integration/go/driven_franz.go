@@ -66,6 +66,32 @@ func (p franzProducer) close() {
 	p.client.Close()
 }
 
+type franzShared struct{ client *kgo.Client }
+
+func connectFranz(d *driven) (sharedClient, error) {
+	producer, err := openFranz(d)
+	return franzShared{producer.(franzProducer).client}, err
+}
+
+func (s franzShared) create(topic string) error {
+	_, err := kadm.NewClient(s.client).CreateTopic(context.Background(), 1, 1, nil, topic)
+	return err
+}
+
+func (s franzShared) write(topic string) error {
+	return s.client.ProduceSync(context.Background(), &kgo.Record{Topic: topic, Value: []byte("0")}).FirstErr()
+}
+
+func (s franzShared) delete(topic string) error {
+	_, err := kadm.NewClient(s.client).DeleteTopic(context.Background(), topic)
+	return err
+}
+
+func (s franzShared) disconnect() error {
+	s.client.Close()
+	return nil
+}
+
 func consumeFranz(d *driven) {
 	client, err := franzClient(d, kgo.ConsumeTopics(d.name), kgo.ConsumerGroup(d.name),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { d.say("joined") }))

@@ -27,8 +27,8 @@ func saramaConfig(d *driven) *sarama.Config {
 	return config
 }
 
-func openSarama(d *driven) (_ drivenProducer, err error) {
-	p, config := &saramaProducer{driven: d}, saramaConfig(d)
+func saramaProducerConfig(d *driven) *sarama.Config {
+	config := saramaConfig(d)
 	config.Producer.Return.Successes = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	if d.has("one-in-flight") {
@@ -46,6 +46,11 @@ func openSarama(d *driven) (_ drivenProducer, err error) {
 	case "idempotent", "transactional":
 		config.Producer.Idempotent, config.Net.MaxOpenRequests = true, 1
 	}
+	return config
+}
+
+func openSarama(d *driven) (_ drivenProducer, err error) {
+	p, config := &saramaProducer{driven: d}, saramaProducerConfig(d)
 	if d.mode == "transactional" {
 		config.Producer.Transaction.ID = d.name
 		p.transactions, err = sarama.NewSyncProducer(d.bootstrap, config)
@@ -101,6 +106,38 @@ func (p *saramaProducer) close() {
 	}
 	p.records.AsyncClose()
 	p.settling.Wait()
+}
+
+type saramaShared struct {
+	admin    sarama.ClusterAdmin
+	producer sarama.SyncProducer
+}
+
+func connectSarama(d *driven) (sharedClient, error) {
+	client, err := sarama.NewClient(d.bootstrap, saramaProducerConfig(d))
+	if err != nil {
+		return nil, err
+	}
+	admin, adminErr := sarama.NewClusterAdminFromClient(client)
+	producer, producerErr := sarama.NewSyncProducerFromClient(client)
+	return saramaShared{admin, producer}, errors.Join(adminErr, producerErr)
+}
+
+func (s saramaShared) create(topic string) error {
+	return s.admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: 1}, false)
+}
+
+func (s saramaShared) write(topic string) error {
+	_, _, err := s.producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder("0")})
+	return err
+}
+
+func (s saramaShared) delete(topic string) error {
+	return s.admin.DeleteTopic(topic)
+}
+
+func (s saramaShared) disconnect() error {
+	return errors.Join(s.producer.Close(), s.admin.Close())
 }
 
 type saramaMember struct{ *driven }

@@ -48,6 +48,47 @@ func (p kafkaGoProducer) close() {
 	p.transport.CloseIdleConnections()
 }
 
+type kafkaGoShared struct {
+	admin     *kafka.Client
+	writer    *kafka.Writer
+	transport *kafka.Transport
+}
+
+func connectKafkaGo(d *driven) (sharedClient, error) {
+	address, transport := kafka.TCP(d.bootstrap...), &kafka.Transport{ClientID: d.name, TLS: d.tls}
+	writer := &kafka.Writer{
+		Addr: address, Transport: transport, RequiredAcks: kafka.RequireAll,
+		AllowAutoTopicCreation: d.has("creates-topics"),
+	}
+	return kafkaGoShared{&kafka.Client{Addr: address, Transport: transport}, writer, transport}, nil
+}
+
+func (s kafkaGoShared) create(topic string) error {
+	topics := []kafka.TopicConfig{{Topic: topic, NumPartitions: 1, ReplicationFactor: 1}}
+	response, err := s.admin.CreateTopics(context.Background(), &kafka.CreateTopicsRequest{Topics: topics})
+	if err != nil {
+		return err
+	}
+	return response.Errors[topic]
+}
+
+func (s kafkaGoShared) write(topic string) error {
+	return s.writer.WriteMessages(context.Background(), kafka.Message{Topic: topic, Value: []byte("0")})
+}
+
+func (s kafkaGoShared) delete(topic string) error {
+	response, err := s.admin.DeleteTopics(context.Background(), &kafka.DeleteTopicsRequest{Topics: []string{topic}})
+	if err != nil {
+		return err
+	}
+	return response.Errors[topic]
+}
+
+func (s kafkaGoShared) disconnect() error {
+	defer s.transport.CloseIdleConnections()
+	return s.writer.Close()
+}
+
 func consumeKafkaGo(d *driven) {
 	dialer := *kafka.DefaultDialer
 	dialer.ClientID, dialer.TLS = d.name, d.tls

@@ -9,6 +9,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -28,6 +29,8 @@ public final class DrivenClients {
     private final Map<String, Object> common = new HashMap<>();
     private final ExecutorService orders = Executors.newSingleThreadExecutor();
     private KafkaProducer<String, String> producer;
+    private volatile Admin sharedAdmin;
+    private volatile KafkaProducer<String, String> sharedProducer;
 
     private DrivenClients(String name, String bootstrap, String caFile, String mode, String topics,
             List<String> options) {
@@ -54,6 +57,7 @@ public final class DrivenClients {
                 case "consume" -> new Thread(client::consume).start();
                 case "send", "abort" -> client.orders.execute(() -> client.send(words[1].equals("send"),
                     Integer.parseInt(words[2]), Integer.parseInt(words[3]), Integer.parseInt(words[4])));
+                case "call" -> new Thread(() -> client.call(words[2], words[3], words[words.length - 1])).start();
                 case "poll" -> client.orders.submit(client::poll);
                 case "close" -> client.orders.execute(client::close);
                 default -> throw new IllegalArgumentException(line);
@@ -70,7 +74,7 @@ public final class DrivenClients {
         say(error == null ? "acknowledged " + number : "failed " + number + " " + error.toString().replace('\n', ' '));
     }
 
-    private void openProducer() {
+    private KafkaProducer<String, String> newProducer() {
         Map<String, Object> settings = new HashMap<>(common);
         // With the default, 32 MB, the producers together could fill the heap.
         settings.put("buffer.memory", 4 << 20);
@@ -86,7 +90,7 @@ public final class DrivenClients {
         if (options.contains("no-retries")) {
             settings.put("retries", 0);
         }
-        producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+        return new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
     }
 
     private ProducerRecord<String, String> record(int number, int size) {
@@ -102,7 +106,7 @@ public final class DrivenClients {
             return;
         }
         if (producer == null) {
-            openProducer();
+            producer = newProducer();
         }
         for (int next = first; next < first + count; next++) {
             int number = next;
@@ -118,7 +122,7 @@ public final class DrivenClients {
     private Exception transact(boolean commit, int first, int count, int size) {
         try {
             if (producer == null) {
-                openProducer();
+                producer = newProducer();
                 producer.initTransactions();
             }
             producer.beginTransaction();
@@ -144,6 +148,28 @@ public final class DrivenClients {
     private void close() {
         if (producer != null) {
             producer.close();
+        }
+    }
+
+    private void call(String number, String method, String topic) {
+        try {
+            switch (method) {
+                case "connect" -> {
+                    sharedAdmin = Admin.create(common);
+                    sharedProducer = newProducer();
+                }
+                case "create" -> sharedAdmin.createTopics(List.of(new NewTopic(topic, 1, (short) 1))).all().get();
+                case "write" -> sharedProducer.send(new ProducerRecord<>(topic, "0")).get();
+                case "delete" -> sharedAdmin.deleteTopics(List.of(topic)).all().get();
+                case "disconnect" -> {
+                    sharedProducer.close();
+                    sharedAdmin.close();
+                }
+                default -> throw new IllegalArgumentException(method);
+            }
+            say("returned " + number);
+        } catch (ExecutionException | InterruptedException | RuntimeException error) {
+            say("returned " + number + " " + error.toString().replace('\n', ' '));
         }
     }
 

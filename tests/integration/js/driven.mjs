@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
-import { Consumer, Producer, stringDeserializers, stringSerializers } from "@platformatic/kafka";
+import { Admin, Consumer, Producer, stringDeserializers, stringSerializers } from "@platformatic/kafka";
 import kafkajs from "kafkajs";
 
 const { Kafka, Partitioners, logLevel } = kafkajs;
@@ -42,6 +42,16 @@ class Client {
     }
   }
 
+  async call(number, method, topic) {
+    try {
+      if (method === "connect") this.shared = await this.connect();
+      else await this.shared[method](topic);
+      this.say("returned", number);
+    } catch (error) {
+      this.say("returned", number, [error, ...(error.errors ?? [])].join(" ").replace(/\s+/g, " "));
+    }
+  }
+
   async poll() {
     while (!(await this.lookUp().then(() => false, (error) => this.saysUnknown(error)))) await setTimeout(50);
     this.say("gone");
@@ -71,6 +81,20 @@ class KafkajsClient extends Client {
   produce(messages) {
     const topicMessages = this.topics.map((topic) => ({ topic, messages: messages.filter((m) => m.topic === topic) }));
     return this.producer.sendBatch({ topicMessages, acks: this.acks });
+  }
+
+  async connect() {
+    const [admin, producer] = [this.kafka.admin(), await this.openProducer()];
+    await admin.connect();
+    return {
+      async create(topic) {
+        const isNew = await admin.createTopics({ topics: [{ topic, numPartitions: 1, replicationFactor: 1 }] });
+        if (!isNew) throw new Error("the topic exists");
+      },
+      write: (topic) => producer.send({ topic, messages: [{ value: "0" }], acks: this.acks }),
+      delete: (topic) => admin.deleteTopics({ topics: [topic] }),
+      disconnect: () => Promise.all([producer.disconnect(), admin.disconnect()]),
+    };
   }
 
   async transact([first, ...rest], ending) {
@@ -143,6 +167,16 @@ class PlatformaticClient extends Client {
     });
   }
 
+  connect() {
+    const [admin, producer] = [new Admin({ ...this.settings, autocreateTopics: false }), this.openProducer()];
+    return {
+      create: (topic) => admin.createTopics({ topics: [topic], partitions: 1, replicas: 1 }),
+      write: (topic) => producer.send({ messages: [{ topic, value: "0" }], acks: this.acks }),
+      delete: (topic) => admin.deleteTopics({ topics: [topic] }),
+      disconnect: () => Promise.all([producer.close(), admin.close()]),
+    };
+  }
+
   produce(messages) {
     return this.producer.send({ messages, acks: this.acks });
   }
@@ -160,6 +194,8 @@ for await (const line of createInterface({ input: process.stdin })) {
   const [name, order, ...words] = line.split(" ");
   if (order === "open") {
     clients.set(name, new Library(name, ...words));
+  } else if (order === "call") {
+    clients.get(name).call(...words);
   } else {
     const client = clients.get(name);
     client.orders = client.orders.then(() => client[order](...words)).catch(console.error);

@@ -61,12 +61,40 @@ class Producer(Protocol):
         """Flushes and closes."""
 
 
+class Shared(Protocol):
+    """The admin client and the producer that all calls of a client share. Each method raises if it fails."""
+
+    def create(self, topic: str) -> None: ...
+
+    def write(self, topic: str) -> None: ...
+
+    def delete(self, topic: str) -> None: ...
+
+    def disconnect(self) -> None: ...
+
+
 def obey(
-    open_producer: Callable[[Client], Producer], consume: Callable[[Client], None], poll: Callable[[Client], None]
+    open_producer: Callable[[Client], Producer],
+    consume: Callable[[Client], None],
+    poll: Callable[[Client], None],
+    connect: Callable[[Client], Shared],
 ) -> None:
     """Gives each client a thread for its orders; ends the process at the end of standard input."""
     queues: dict[str, queue.SimpleQueue[list[str]]] = {}
     clients: dict[str, Client] = {}
+    shared: dict[str, Shared] = {}
+
+    def call(client: Client, number: str, method: str, *arguments: str) -> None:
+        try:
+            if method == "connect":
+                shared[client.name] = connect(client)
+            else:
+                getattr(shared[client.name], method)(*arguments)
+        except Exception as error:  # noqa: BLE001 - whatever a library raises, the application's call has failed
+            client.say("returned", number, *repr(error).split())
+        else:
+            client.say("returned", number)
+
     for line in sys.stdin:
         name, *order = line.split()
         if order[0] == "open":
@@ -74,6 +102,8 @@ def obey(
             client = Client(name, bootstrap, None if ca_file == "-" else ca_file, mode, topics.split(","), options)
             clients[name], queues[name] = client, queue.SimpleQueue()
             threading.Thread(target=_work, args=(client, queues[name], open_producer, consume)).start()
+        elif order[0] == "call":
+            threading.Thread(target=call, args=(clients[name], *order[1:])).start()
         elif order[0] == "poll":
             threading.Thread(target=_poll, args=(clients[name], poll)).start()
         else:

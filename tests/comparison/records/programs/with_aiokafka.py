@@ -7,8 +7,8 @@ from collections.abc import Coroutine, Sequence
 from typing import Any, Final
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener
-from aiokafka.admin import AIOKafkaAdminClient
-from aiokafka.errors import KafkaError, UnknownTopicOrPartitionError
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+from aiokafka.errors import KafkaError, UnknownTopicOrPartitionError, for_code
 from aiokafka.helpers import create_ssl_context
 
 from tests.comparison.records.programs.orders import POLL_INTERVAL_S, Client, obey
@@ -29,12 +29,30 @@ def settings(client: Client) -> dict[str, Any]:
     return common | {"security_protocol": "SSL", "ssl_context": create_ssl_context(cafile=client.ca_file)}
 
 
+async def start_producer(client: Client) -> AIOKafkaProducer:
+    modes: dict[str, dict[str, Any]] = {
+        "acks=0": {"acks": 0},
+        "acks=all": {"acks": "all"},
+        "idempotent": {"enable_idempotence": True},
+        "transactional": {"transactional_id": client.name},
+    }
+    producer = AIOKafkaProducer(**settings(client), **modes[client.mode])
+    await producer.start()
+    return producer
+
+
+async def start_admin(client: Client) -> AIOKafkaAdminClient:
+    admin = AIOKafkaAdminClient(**settings(client))
+    await admin.start()
+    return admin
+
+
 class Producer:
     """See `orders.Producer`."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._producer = run(self._start())
+        self._producer = run(start_producer(client))
 
     def send(self, number: int, value: bytes) -> None:
         run(self._send(number, value))
@@ -44,17 +62,6 @@ class Producer:
 
     def close(self) -> None:
         run(self._producer.stop())
-
-    async def _start(self) -> AIOKafkaProducer:
-        modes: dict[str, dict[str, Any]] = {
-            "acks=0": {"acks": 0},
-            "acks=all": {"acks": "all"},
-            "idempotent": {"enable_idempotence": True},
-            "transactional": {"transactional_id": self._client.name},
-        }
-        producer = AIOKafkaProducer(**settings(self._client), **modes[self._client.mode])
-        await producer.start()
-        return producer
 
     async def _send(self, number: int, value: bytes) -> None:
         written = await self._producer.send(self._client.topic_of(number), value)
@@ -69,6 +76,31 @@ class Producer:
             await self._producer.commit_transaction()
         else:
             await self._producer.abort_transaction()
+
+
+class Shared:
+    """See `orders.Shared`. The admin client returns a topic's error, and does not raise it."""
+
+    def __init__(self, client: Client) -> None:
+        self._admin = run(start_admin(client))
+        self._producer = run(start_producer(client))
+
+    def create(self, topic: str) -> None:
+        ((_, code, *_),) = run(self._admin.create_topics([NewTopic(topic, 1, 1)])).topic_errors
+        if code:
+            raise for_code(code)
+
+    def write(self, topic: str) -> None:
+        run(self._producer.send_and_wait(topic, b"0"))
+
+    def delete(self, topic: str) -> None:
+        ((_, code),) = run(self._admin.delete_topics([topic])).topic_error_codes
+        if code:
+            raise for_code(code)
+
+    def disconnect(self) -> None:
+        run(self._producer.stop())
+        run(self._admin.close())
 
 
 async def consume(client: Client) -> None:
@@ -91,8 +123,7 @@ async def consume(client: Client) -> None:
 
 async def poll(client: Client) -> None:
     """Returns when the topic is unknown."""
-    admin = AIOKafkaAdminClient(**settings(client))
-    await admin.start()
+    admin = await start_admin(client)
     while True:
         (topic,) = await admin.describe_topics([client.name])
         if topic["error_code"] == UnknownTopicOrPartitionError.errno:
@@ -103,4 +134,4 @@ async def poll(client: Client) -> None:
 
 if __name__ == "__main__":
     threading.Thread(target=LOOP.run_forever).start()
-    obey(Producer, lambda client: run(consume(client)), lambda client: run(poll(client)))
+    obey(Producer, lambda client: run(consume(client)), lambda client: run(poll(client)), Shared)

@@ -17,19 +17,23 @@ def settings(client: Client) -> dict[str, Any]:
     return {"bootstrap_servers": client.bootstrap.split(","), "client_id": client.name, **tls}
 
 
+def new_producer(client: Client) -> KafkaProducer:
+    modes: dict[str, dict[str, Any]] = {
+        "acks=0": {"acks": 0, "enable_idempotence": False},
+        "acks=all": {"acks": "all", "enable_idempotence": False},
+        "idempotent": {"enable_idempotence": True},
+        "transactional": {"transactional_id": client.name},
+    }
+    options = {"one-in-flight": {"max_in_flight_requests_per_connection": 1}, "no-retries": {"retries": 0}}
+    return KafkaProducer(**settings(client), **modes[client.mode], **client.chosen(options))
+
+
 class Producer:
     """See `orders.Producer`."""
 
     def __init__(self, client: Client) -> None:
-        modes: dict[str, dict[str, Any]] = {
-            "acks=0": {"acks": 0, "enable_idempotence": False},
-            "acks=all": {"acks": "all", "enable_idempotence": False},
-            "idempotent": {"enable_idempotence": True},
-            "transactional": {"transactional_id": client.name},
-        }
-        options = {"one-in-flight": {"max_in_flight_requests_per_connection": 1}, "no-retries": {"retries": 0}}
         self._client = client
-        self._producer = KafkaProducer(**settings(client), **modes[client.mode], **client.chosen(options))
+        self._producer = new_producer(client)
         if client.mode == "transactional":
             self._producer.init_transactions()
 
@@ -51,6 +55,27 @@ class Producer:
     def close(self) -> None:
         self._producer.flush()
         self._producer.close()
+
+
+class Shared:
+    """See `orders.Shared`."""
+
+    def __init__(self, client: Client) -> None:
+        self._admin = KafkaAdminClient(**settings(client))
+        self._producer = new_producer(client)
+
+    def create(self, topic: str) -> None:
+        self._admin.create_topics({topic: {"num_partitions": 1, "replication_factor": 1}})
+
+    def write(self, topic: str) -> None:
+        self._producer.send(topic, b"0").get()
+
+    def delete(self, topic: str) -> None:
+        self._admin.delete_topics([topic])
+
+    def disconnect(self) -> None:
+        self._producer.close()
+        self._admin.close()
 
 
 def consume(client: Client) -> None:
@@ -81,4 +106,4 @@ def poll(client: Client) -> None:
 
 
 if __name__ == "__main__":
-    obey(Producer, consume, poll)
+    obey(Producer, consume, poll, Shared)

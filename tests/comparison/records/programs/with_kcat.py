@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from tests.comparison.records.programs.orders import POLL_INTERVAL_S, Client, obey
-from tests.comparison.records.programs.with_librdkafka import MODES, settings
+from tests.comparison.records.programs.with_librdkafka import MODES, Admin, settings
 
 READ_BYTES: Final = 1024
 """kcat reads its input in blocks of this size, and waits until a block is full. It skips empty lines."""
@@ -70,6 +70,21 @@ class Producer:
             process.close()
 
 
+class Shared(Admin):
+    """See `orders.Shared`. kcat has no admin calls, so librdkafka makes them. Each write has its own kcat process."""
+
+    def __init__(self, client: Client) -> None:
+        super().__init__(client)
+        self._properties = settings(client) | MODES[client.mode]
+
+    def write(self, topic: str) -> None:
+        ended = subprocess.run(
+            kcat(self._properties, "-P", "-t", topic), input=b"0\n", capture_output=True, check=False
+        )
+        if ended.returncode:
+            raise RuntimeError(ended.stderr)
+
+
 def consume(client: Client) -> None:
     """Consumes until kcat exits, which it does when its topic is missing."""
     command = kcat(settings(client) | {"auto.offset.reset": "earliest"}, "-E", "-u", "-G", client.name, client.name)
@@ -86,4 +101,4 @@ def poll(client: Client) -> None:
 
 
 if __name__ == "__main__":
-    obey(Producer, consume, poll)
+    obey(Producer, consume, poll, Shared)

@@ -3,9 +3,11 @@
 import threading
 import time
 from collections.abc import Sequence
+from concurrent.futures import Future
 from typing import Any, Final
 
 import confluent_kafka
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.comparison.records.programs.orders import POLL_INTERVAL_S, Client, obey
 
@@ -50,6 +52,13 @@ class Producer:
             # The topic is missing, and the next record may be for another topic.
             self._client.settle(number, error)
 
+    def write(self, topic: str) -> None:
+        """Produces one record, and returns when it is acknowledged. Raises if the record fails."""
+        delivered: Future[confluent_kafka.KafkaError | None] = Future()
+        self._producer.produce(topic, b"0", on_delivery=lambda error, _: delivered.set_result(error))
+        if error := delivered.result():
+            raise confluent_kafka.KafkaException(error)
+
     def transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:
         self._producer.begin_transaction()
         for batch in batches:
@@ -73,6 +82,37 @@ class Producer:
             self._producer.poll(POLL_S)
 
 
+class Admin:
+    """The half of `orders.Shared` that needs no producer."""
+
+    def __init__(self, client: Client) -> None:
+        self._admin = AdminClient(settings(client))
+
+    def create(self, topic: str) -> None:
+        self._admin.create_topics([NewTopic(topic, 1, 1)])[topic].result()
+
+    def delete(self, topic: str) -> None:
+        self._admin.delete_topics([topic])[topic].result()
+
+    def disconnect(self) -> None:
+        del self._admin
+
+
+class Shared(Admin):
+    """See `orders.Shared`."""
+
+    def __init__(self, client: Client) -> None:
+        super().__init__(client)
+        self._producer = Producer(client)
+
+    def write(self, topic: str) -> None:
+        self._producer.write(topic)
+
+    def disconnect(self) -> None:
+        self._producer.close()
+        super().disconnect()
+
+
 def consume(client: Client) -> None:
     """Consumes for ever."""
     consumer = confluent_kafka.Consumer(settings(client) | {"group.id": client.name, "auto.offset.reset": "earliest"})
@@ -93,4 +133,4 @@ def poll(client: Client) -> None:
 
 
 if __name__ == "__main__":
-    obey(Producer, consume, poll)
+    obey(Producer, consume, poll, Shared)

@@ -46,4 +46,4 @@ def unsupported(_client: Client) -> None:
 
 if __name__ == "__main__":
     sys.path.insert(0, install())
-    obey(Producer, unsupported, unsupported)
+    obey(Producer, unsupported, unsupported, unsupported)
