@@ -18,6 +18,7 @@ from tests.benchmarks import (
     proxy_cost,
     refused_reads,
     restarts,
+    suites,
     tls_memory,
     wide,
     write_barrier,
@@ -81,6 +82,11 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "bulk": Benchmark(
         title="jobs of many metadata writes or reads, on real Kafka",
         run=lambda quick: bulk.main(["--versions", VERSIONS[0], "--sizes", "3", "--passes", "3"] if quick else []),
+        needs_kafka=True,
+    ),
+    "suites": Benchmark(
+        title="a parallel test suite with each client library, on real Kafka",
+        run=lambda quick: suites.main(suites.QUICK if quick else []),
         needs_kafka=True,
     ),
     "fleet": Benchmark(

@@ -1,0 +1,55 @@
+"""A parallel test suite runs with every library. One test's deletion must not fail the calls of another test."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.integration.writes.every_library import DIRECT, LIBRARIES, SIDECAR, entrances, running
+from tests.integration.writes.parallel_suite import (
+    LAG_MS,
+    delete_all_topics,
+    failures,
+    new_cluster,
+    run_suite,
+    writes_beside_deletions,
+)
+from tests.support.sidecar import SidecarProcess
+
+pytestmark = pytest.mark.kafka
+
+LIBRARIES_AT_ONCE = 4
+SLOWEST_FIRST = sorted(LIBRARIES, key=lambda library: library != "sarama")
+"""sarama sends one admin request at a time, so its suite waits for a late broker once for each of them."""
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with new_cluster() as cluster:
+        yield cluster
+
+
+def run_on_both_routes(cluster, library):
+    """Returns the calls of each route. Each library has a sidecar of its own, as a user's suite has."""
+    with SidecarProcess(cluster.bootstrap) as sidecar, running(cluster, [library]) as open_client:
+        return {
+            route: run_suite(open_client, library, route, address, stays_busy=route == SIDECAR)
+            for route, address in entrances(cluster, sidecar).items()
+        }
+
+
+@pytest.mark.parametrize("lag_ms", [0, LAG_MS], ids=["healthy", "late broker"])
+def test_no_call_of_a_parallel_suite_fails(cluster, lag_ms):
+    cluster.heal()
+    delete_all_topics(cluster)
+    cluster.lag(lag_ms)
+    with ThreadPoolExecutor(LIBRARIES_AT_ONCE) as pool:
+        runs = {library: pool.submit(run_on_both_routes, cluster, library) for library in SLOWEST_FIRST}
+    calls = {library: run.result() for library, run in runs.items()}
+
+    failed_directly = {library: len(failures(each[DIRECT])) for library, each in calls.items()}
+    failed = [call for each in calls.values() for call in failures(each[SIDECAR])]
+    assert not failed, "\n".join([*map(str, failed), f"Failed directly: {failed_directly}"])
+    assert [library for library, each in calls.items() if not writes_beside_deletions(each[SIDECAR])] == []
+    if lag_ms:
+        # Directly, the writes of kafka-go fail on a healthy cluster too.
+        assert sum(failed_directly.values()) > failed_directly["kafka-go"]
