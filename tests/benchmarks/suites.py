@@ -11,7 +11,7 @@ import sys
 from collections import Counter, deque
 from contextlib import ExitStack
 from pathlib import Path
-from statistics import median
+from statistics import fmean, median
 from unittest.mock import patch
 
 from tests.benchmarks.report import print_heading, print_row, verdict
@@ -60,7 +60,7 @@ def print_rounds(library, lag_ms, rounds):
     }
     cells = [
         " → ".join(f"{median(each):.1f}" for each in times.values()),
-        " → ".join(f"{median(each):.2f}" for each in durations[WRITE]),
+        " → ".join(f"{fmean(each):.2f}" for each in durations[WRITE]),
         " → ".join(f"{max(each):.1f}" for each in durations[WRITE]),
         " → ".join(f"{max(each):.1f}" for each in durations[CREATE]),
         " → ".join(str(len(failures(calls))) for calls in all_calls),
@@ -77,7 +77,7 @@ def print_rounds(library, lag_ms, rounds):
 def measure_all(cluster, addresses, args):
     """Prints the table. Returns the number of failed calls by route, library, lag and method, and one error of each."""
     sys.stdout.write(f"{WORKERS * args.tests} tests, {WORKERS} at once. Cells are {' → '.join(addresses)}.\n")
-    titles = ["suite s", "median write s", "slowest write s", "slowest create s", "failed calls"]
+    titles = ["suite s", "mean write s", "slowest write s", "slowest create s", "failed calls"]
     print_heading("library", "lag ms", *titles, *([f"{SIDECAR} / {BASELINE}", "goal"] if args.baseline else []))
     failed, errors = Counter(), {}
     for library in args.libraries:

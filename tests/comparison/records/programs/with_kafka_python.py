@@ -61,7 +61,8 @@ class Shared:
     """See `orders.Shared`."""
 
     def __init__(self, client: Client) -> None:
-        self._admin = KafkaAdminClient(**settings(client))
+        # By default, the sixth concurrent call to a broker fails with NodeNotReadyError, also without a sidecar.
+        self._admin = KafkaAdminClient(**settings(client), max_in_flight_requests_per_connection=100)
         self._producer = new_producer(client)
 
     def create(self, topic: str) -> None:
