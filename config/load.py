@@ -354,7 +354,8 @@ def _parse_sidecar(document: Document) -> SidecarConfig:
         # The section `cluster.security` of the YAML file is not used then.
         blanks = frozenset(at for at in blanks if at[:2] != ("cluster", "security"))
     _refuse_blanks(config, document, blanks)
-    if config.admin.bind.host == "0.0.0.0" and os.environ.get("TIDEGATE_ADMIN_BOTH_FAMILIES") == "true":  # noqa: S104
+    is_any_ipv4 = config.admin.bind.host == "0.0.0.0"  # noqa: S104 - nothing is bound here
+    if is_any_ipv4 and os.environ.get("TIDEGATE_ADMIN_BOTH_FAMILIES") == "true":
         log.warning("%s", document.fault(("admin", "bind"), _ONLY_IPV4))
     return config
 
