@@ -42,6 +42,16 @@ def new_cluster():
     return KafkaCluster(controllers=1, brokers=2, overrides={"auto.create.topics.enable": "true"})
 
 
+def connected_client(open_client, library, route, bootstrap):
+    """Returns a new `DrivenClient` whose admin client and producer have connected."""
+    name = f"{library}-{route}-{next(_RUNS)}"
+    kind = IDEMPOTENT if library in IDEMPOTENT_BY_DEFAULT else PIPELINED
+    client = open_client(Case(library, kind, route), name, bootstrap, options=["creates-topics"])
+    error = client.call("connect").result(TIMEOUT_S)
+    assert not error, error
+    return client
+
+
 def run_suite(open_client, library, route, bootstrap, tests_per_worker=TESTS_PER_WORKER, *, stays_busy=False):
     """Runs the suite with a new client, and returns the calls of its tests.
 
@@ -50,9 +60,7 @@ def run_suite(open_client, library, route, bootstrap, tests_per_worker=TESTS_PER
         stays_busy: a worker that has finished runs further tests with CreateTopics, until all workers have finished.
             As in a long suite, a call then cannot succeed just because the deletions have ended.
     """
-    name = f"{library}-{route}-{next(_RUNS)}"
-    kind = IDEMPOTENT if library in IDEMPOTENT_BY_DEFAULT else PIPELINED
-    client = open_client(Case(library, kind, route), name, bootstrap, options=["creates-topics"])
+    client = connected_client(open_client, library, route, bootstrap)
     calls, unfinished = [], set(range(WORKERS))
 
     def work(worker):
@@ -65,11 +73,9 @@ def run_suite(open_client, library, route, bootstrap, tests_per_worker=TESTS_PER
                     return
             time.sleep(pauses.uniform(0, PAUSE_MAX_S))
             is_automatic = not is_further and (worker + test) % 2 == 1
-            topic = f"{name}-{worker}-{test}{'-automatic' if is_automatic else ''}"
+            topic = f"{client.name}-{worker}-{test}{'-automatic' if is_automatic else ''}"
             calls.extend([_call(client, method, topic) for method in ((WRITE, DELETE) if is_automatic else METHODS)])
 
-    error = client.call("connect").result(TIMEOUT_S)
-    assert not error, error
     with ThreadPoolExecutor(WORKERS) as pool:
         list(pool.map(work, range(WORKERS)))
     error = client.call("disconnect").result(TIMEOUT_S)

@@ -6,14 +6,20 @@ import pytest
 
 from tests.integration.writes.every_library import DIRECT, LIBRARIES, SIDECAR, entrances, running
 from tests.integration.writes.parallel_suite import (
+    CREATE,
+    DELETE,
     LAG_MS,
+    WRITE,
+    connected_client,
     delete_all_topics,
     failures,
     new_cluster,
     run_suite,
     writes_beside_deletions,
 )
-from tests.support.sidecar import SidecarProcess
+from tests.support.change_then_use import TIMEOUT_S
+from tests.support.raw_topics import partition
+from tests.support.sidecar import PATIENT, SidecarProcess
 
 pytestmark = pytest.mark.kafka
 
@@ -53,3 +59,24 @@ def test_no_call_of_a_parallel_suite_fails(cluster, lag_ms):
     if lag_ms:
         # Directly, the writes of kafka-go fail on a healthy cluster too.
         assert sum(failed_directly.values()) > failed_directly["kafka-go"]
+
+
+@pytest.mark.parametrize("library", ["kafka-python", "aiokafka"])
+def test_a_shared_producer_creates_a_topic_while_another_of_its_topics_is_being_deleted(cluster, library):
+    """These libraries name all their topics in each Metadata request. A stuck broker keeps the deletion open."""
+    cluster.heal()
+    with (
+        SidecarProcess(cluster.bootstrap, settings={"consistency": PATIENT}) as sidecar,
+        running(cluster, [library]) as open_client,
+    ):
+        client = connected_client(open_client, library, SIDECAR, entrances(cluster, sidecar)[SIDECAR])
+        old, new = f"{client.name}-old", f"{client.name}-new"
+        assert [client.call(method, old).result(TIMEOUT_S) for method in (CREATE, WRITE)] == ["", ""]
+        cluster.pause_feed()
+        deleted = client.call(DELETE, old)
+        cluster.wait_until(lambda: not partition(cluster.brokers[1], old), "the topic is not deleted", TIMEOUT_S)
+        written = client.call(WRITE, new)
+        cluster.wait_until(lambda: partition(cluster.brokers[1], new), "the topic is not created", TIMEOUT_S)
+        assert not deleted.done()
+        cluster.heal()
+        assert (deleted.result(TIMEOUT_S), written.result(TIMEOUT_S)) == ("", "")
