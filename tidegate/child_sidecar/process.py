@@ -113,7 +113,7 @@ async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
     fingerprints = fingerprints_of(sections["cluster"].security)
     ended = asyncio.create_task(_until_ended(settings["parent"]))
     configure = partial(_config, sections)
-    attempts = LoginAttempts(pauses_at_start=bool(settings.get("pauses_logins")))
+    attempts = LoginAttempts(pauses_all=bool(settings.get("pauses_logins")))
     starting = asyncio.create_task(
         start(
             configure, settings["timeout_s"], settings["first_port"], attempts, awaited_brokers=settings.get("brokers")

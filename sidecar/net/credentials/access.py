@@ -71,7 +71,7 @@ class Endpoint(NamedTuple):
     host: str
     port: int
     tls: ClientTls | None
-    login: Login | None
+    login: "Access | None"
 
 
 def resolved_address_of(transport: asyncio.BaseTransport | None) -> str:
@@ -202,7 +202,7 @@ class Access:
     def __init__(self, security: ClusterSecurity, attempts: LoginAttempts | None = None) -> None:
         prepared = self.prepare(security)
         self._attempts = attempts or LoginAttempts()
-        self._is_offered = False
+        self._is_offered = self._is_for_client = False
         self._in_use = _InUse(prepared, SecretFile(security, prepared.credentials))
         self._host = ""
 
@@ -327,7 +327,7 @@ class Access:
         return is_tls(security.protocol) and security.ssl.verify_hostname and security.ssl.has_configured_ca
 
     @property
-    def login(self) -> Login | None:
+    def login(self) -> "Access | None":
         """The source of the sidecar's own SASL credentials, or None if SASL is not configured."""
         return None if self._in_use.secret.credentials is None else self
 
@@ -343,7 +343,7 @@ class Access:
             return "the login still waits for an OAuth token; check its issuer"
         return None
 
-    def login_at(self, host: str) -> Login | None:
+    def login_at(self, host: str) -> "Access | None":
         """Returns the sidecar's `Login` for the broker that advertises ``host``, or None if SASL is not configured.
 
         The host is needed because a Kerberos ticket is valid for only one host.
@@ -351,6 +351,12 @@ class Access:
         access = copy.copy(self)
         access._host = host
         return access.login
+
+    def for_client(self) -> Login:
+        """Returns the sidecar's `Login` for the connection of a client of a listener with ``identity: sidecar``."""
+        access = copy.copy(self)
+        access._is_for_client = True
+        return access
 
     async def refresh(self) -> None:
         """Reads the password file or token file again."""
@@ -367,6 +373,7 @@ class Access:
             tickets=prepared.tickets,
             host=self._host,
             is_offered=self._is_offered,
+            is_for_client=self._is_for_client,
             attempts=self._attempts,
             advice=self.advice,
         )

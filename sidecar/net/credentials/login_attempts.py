@@ -2,7 +2,7 @@
 through `LoginAttempts`.
 
 All brokers check the same account, a directory may lock that account after a few rejections, and clients may use it
-too. So a rejection starts a *pause* of `PAUSE_S`, which all brokers and all connections share:
+too. So a rejection starts a *pause* of `PAUSE_S`, which all brokers and all of the sidecar's own connections share:
 
     during the pause       a login fails without sending the secret, and gives the reason of the last rejection
     after the pause        one login is sent, and the others wait for its result
@@ -15,6 +15,9 @@ rejects the secret, and no broker has accepted it in between.
 A process that has just started may be waiting for its user to be created, so two kinds of login are never paused: all
 logins until the first one is accepted, and the logins at a broker that has rejected the sidecar from the start while
 the other brokers accept it. The callers' backoff limits these logins.
+
+A login for a client (``identity: sidecar``) neither waits nor starts a pause, because a direct client would try its
+secret too. If a broker accepts that login, the sidecar's own connections can log in there again.
 
 A late broker may not have a new SCRAM credential yet. SCRAM credentials are in the metadata log, where no account is
 locked, so the pause for SCRAM begins at `SCRAM_PAUSE_S_MIN` and doubles up to `PAUSE_S`.
@@ -48,6 +51,8 @@ CLOSES_MAX: Final = 3
 Some services reject a login only by closing the connection. But a broker that stops closes its connections too. After a
 close, the next login waits for `TURN_S`, so that one short fault does not count as several closes.
 """
+NEW_SECRET_CLOSES_MAX: Final = 2
+"""Replaces `CLOSES_MAX` for a secret that no broker has accepted. One close may come from a broker that was killed."""
 START_S: Final = 30.0
 """A broker has rejected the sidecar "from the start" if it has never accepted a login, and its first rejection comes at
 most this long after the first accepted login at any broker.
@@ -111,12 +116,12 @@ class LoginAttempts:
     """Decides whether a login with the sidecar's own credentials may be sent now, and records its result.
 
     Args:
-        pauses_at_start: also pause the two kinds of login that a process which has just started would not pause.
+        pauses_all: also pause the logins for clients, and the logins of a process that has just started.
         retries_scram: whether `take_retry` grants the retries of `SCRAM_RETRIES_S`.
     """
 
-    def __init__(self, *, pauses_at_start: bool = False, retries_scram: bool = False) -> None:
-        self._pauses_at_start = pauses_at_start
+    def __init__(self, *, pauses_all: bool = False, retries_scram: bool = False) -> None:
+        self._pauses_all = pauses_all
         self._by_secret: dict[object, _Verdicts] = {}
         # The time of the latest login at each broker that has rejected its latest login, with whichever secret.
         self._rejected_s: dict[Hashable, float] = {}
@@ -159,6 +164,10 @@ class LoginAttempts:
             LoginPaused: the secret must not be sent now.
         """
         verdicts = self._verdicts_of(credentials)
+        if credentials.is_for_client and not self._pauses_all:
+            yield
+            self._record_acceptance(verdicts, broker)
+            return
         turn_ends_s = await self._take_turn(verdicts, broker, credentials)
         began_s = _now_s()
         try:
@@ -219,7 +228,7 @@ class LoginAttempts:
         """Returns whether a login at ``broker`` neither obeys nor starts a pause, because the process has just
         started or the broker has rejected it from the start.
         """
-        if self._pauses_at_start:
+        if self._pauses_all:
             return False
         return self._start_ends_s == math.inf or (verdicts.works and broker in self._rejecting_from_start)
 
@@ -240,7 +249,7 @@ class LoginAttempts:
             verdicts.closes += 1
         verdicts.closed_s = _now_s()
         is_new_secret = verdicts.accepted_s == -math.inf and self._start_ends_s < math.inf
-        return is_new_secret or verdicts.closes >= CLOSES_MAX or broker in self._rejected_s
+        return verdicts.closes >= (NEW_SECRET_CLOSES_MAX if is_new_secret else CLOSES_MAX) or broker in self._rejected_s
 
     def _record_rejection(
         self, verdicts: _Verdicts, broker: Hashable, credentials: Credentials, error: LoginFailed | LoginClosed

@@ -381,7 +381,7 @@ class Upstream(asyncio.Protocol):
             self._race = None
 
     async def _connect(self, endpoint: Endpoint, limit: asyncio.Timeout) -> None:
-        login = endpoint.login if self._client.listener.lends_identity else None
+        login = endpoint.login.for_client() if endpoint.login and self._client.listener.lends_identity else None
         if endpoint.tls is None and login is None:
             await asyncio.get_running_loop().create_connection(lambda: self, endpoint.host, endpoint.port)
         else:

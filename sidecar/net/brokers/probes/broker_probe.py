@@ -186,7 +186,7 @@ class BrokerProbe:
     # Connections
 
     @property
-    def login(self) -> Login | None:
+    def login(self) -> Access | None:
         """The credentials with which the sidecar logs in at this broker, or None if the cluster does not use SASL."""
         return self._connector.access.login_at(self.address.server.host)
 

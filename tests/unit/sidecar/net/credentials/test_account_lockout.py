@@ -13,7 +13,7 @@ from tests.support.fake_broker import HangUp
 from tests.support.fake_login import SCRAM, FakeSasl
 from tests.support.kafka.ports import free_ports
 from tests.support.simulated_time import elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.brokers.network import plain_login, wait
+from tests.unit.sidecar.net.brokers.network import ignore, plain_login, wait
 from tests.unit.sidecar.net.simulated_sidecar import CREATE, LIST_OFFSETS, METADATA, reload, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
 
@@ -306,37 +306,71 @@ async def test_own_login_of_a_client_is_forwarded_during_the_pause(network):
         assert await client.ask(METADATA)
 
 
+@pytest.mark.parametrize("closes", [False, True], ids=["error", "close"])
 @in_simulated_time
-async def test_clients_that_use_the_login_of_the_sidecar_share_the_pause(network):
+async def test_clients_that_use_the_login_of_the_sidecar_are_served_as_soon_as_it_works(network, closes):
     async with running(network, identity="sidecar") as sidecar:
         directory = Directory(sidecar)
+        directory.closes = closes
         await wait(40)
         connected = await sidecar.connect(2)
         await reload(sidecar, NEW)
-        for node_id in (1, 2, 3) * 20:
+        for node_id in (1, 2, 3) * 22:
             assert not await is_served(sidecar, node_id)
             await wait(1)
         assert await connected.ask(METADATA)
-        assert min(directory.gaps_s) >= 30
+        own = len(directory.rejected_s) - 66
+        assert own <= 1 + closes + (elapsed_s() - directory.rejected_s[0]) // 30
+        assert sidecar.app.readiness().reasons
         directory.valid = {NEW}
-        await wait(30)
         assert [await is_served(sidecar, node_id) for node_id in (1, 2, 3)] == [True] * 3
 
 
 @in_simulated_time
-async def test_reauthentication_waits_for_the_end_of_the_pause(network):
-    async with running(network, identity="sidecar", **with_logins(lifetime_ms=600_000)) as sidecar:
+async def test_one_broker_that_lacks_a_new_password_keeps_no_client_from_the_others(network):
+    async with running(network, identity="sidecar") as sidecar:
         directory = Directory(sidecar)
-        client = await sidecar.connect(2)
+        await wait(40)
+        await reload(sidecar, NEW)
+        directory.valid, directory.rejecting = {NEW}, {1}
+        assert [await is_served(sidecar, node_id) for node_id in (1, 2, 3)] == [False, True, True]
+
+
+@in_simulated_time
+async def test_a_broker_that_hangs_in_logins_delays_no_client_of_another_broker(network):
+    async with running(network, identity="sidecar") as sidecar:
+        await wait(40)
+        ignore(sidecar.brokers[1], ApiKey.SASL_HANDSHAKE)
+        for _ in range(5):
+            await (await sidecar.connect(1, first=None)).send(LIST_OFFSETS)
+        began_s = elapsed_s()
+        assert await is_served(sidecar, 2)
+        assert elapsed_s() - began_s < 0.1
+
+
+@in_simulated_time
+async def test_one_closed_login_with_a_new_password_starts_no_pause(network):
+    async with running(network) as sidecar:
+        directory = Directory(sidecar)
+        directory.closes = True
+        await wait(40)
+        await reload(sidecar, NEW, 0.5)
+        assert len(directory.rejected_s) == 1
+        directory.valid = {NEW}
+        await restart(sidecar, 2, 3)
+        assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= 7
+
+
+@in_simulated_time
+async def test_reauthentication_waits_for_the_end_of_the_pause(network):
+    async with running(network, **with_logins(lifetime_ms=600_000)) as sidecar:
+        directory = Directory(sidecar)
         await wait(440)
         await reload(sidecar, NEW, 75)
-        assert await client.ask(METADATA)
         assert (min(directory.gaps_s), logged_in(sidecar)) == (30, {1, 2, 3})
         directory.valid = {NEW}
-        await wait(60)
         before = len(directory.accepted_s)
-        assert await client.ask(METADATA)
-        assert len(directory.accepted_s) > before
-        await wait(60)
+        await wait(120)
+        assert len(directory.accepted_s) >= before + len(sidecar.brokers)
         assert is_healthy(sidecar)
         assert not any(count for (_, cause), count in sidecar.counters.closed.items() if cause == "login")

@@ -40,13 +40,13 @@ async def after_the_start(secret=SECRET):
 
 @in_simulated_time
 async def test_rejected_secret_is_tried_once_in_30_s():
-    reached = await logins(LoginAttempts(pauses_at_start=True), {1, 2, 3}, 100)
+    reached = await logins(LoginAttempts(pauses_all=True), {1, 2, 3}, 100)
     assert [time_s for time_s, _ in reached] == [0, 31, 62, 93]
 
 
 @in_simulated_time
 async def test_other_secret_is_tried_at_once():
-    attempts = LoginAttempts(pauses_at_start=True)
+    attempts = LoginAttempts(pauses_all=True)
     await logins(attempts, {1, 2, 3}, 1)
     assert len(await logins(attempts, set(), 1, OTHER)) == 3
     assert attempts.is_rejected(SECRET)
@@ -55,7 +55,7 @@ async def test_other_secret_is_tried_at_once():
 
 @in_simulated_time
 async def test_one_rejecting_broker_keeps_no_other_out():
-    attempts = LoginAttempts(pauses_at_start=True)
+    attempts = LoginAttempts(pauses_all=True)
     await logins(attempts, {1}, 35)
     assert [broker for _, broker in await logins(attempts, {1}, 2)] == [2, 3, 2, 3]
 
