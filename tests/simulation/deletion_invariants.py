@@ -43,13 +43,14 @@ def _changes(note, api_key):
 
 def no_read_creates_a_topic_that_is_being_deleted(driver, read, topics):
     """A Metadata request is sent with automatic creation off while a client waits for its DeleteTopics response, and
-    for the head start after that. ``topics`` are those that the request allows the broker to create.
+    for the head start after that. ``topics`` are those that the request allows the broker to create, or None for
+    every topic.
 
     The retry of a deletion that has deleted nothing is exempt, until the retry is known to have deleted more.
     """
     waiting = [note for client in driver.clients.values() for note in client.expected]
-    for note in (*waiting, *driver.acknowledged.changes) if RESET in topics else ():
-        if not _changes(note, ApiKey.DELETE_TOPICS):
+    for note in (*waiting, *driver.acknowledged.changes):
+        if not _changes(note, ApiKey.DELETE_TOPICS) or (topics and set(topics).isdisjoint(note.planned.change.names)):
             continue
         if note.is_retry and (note.response is None or note.response.error_code in _DELETED_NOTHING):
             continue

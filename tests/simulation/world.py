@@ -332,7 +332,8 @@ class World:
         if planned.may_create and not read_only:
             note = note_of(exchange)
             topics = exchange.only_topics or note.topics
-            deletion_invariants.no_read_creates_a_topic_that_is_being_deleted(self.driver, note, topics)
+            known = None if planned.topics is None and not exchange.only_topics else topics
+            deletion_invariants.no_read_creates_a_topic_that_is_being_deleted(self.driver, note, known)
             note.creatable.update(topics)
 
         def work(process: Process, then: Then) -> None:
