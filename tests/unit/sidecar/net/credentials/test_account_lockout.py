@@ -18,8 +18,9 @@ from tests.unit.sidecar.net.simulated_sidecar import CREATE, LIST_OFFSETS, METAD
 from tidegate.codec.api_keys import ApiKey
 
 OLD, NEW = "secret", "rotated"
-SIZES = pytest.mark.parametrize("broker_count", [3, pytest.param(30, marks=pytest.mark.slow)])
-pytestmark = pytest.mark.ci
+SIZES = pytest.mark.parametrize(
+    "broker_count", [pytest.param(3, marks=pytest.mark.ci), pytest.param(30, marks=pytest.mark.slow)]
+)
 
 
 class Directory:
@@ -118,7 +119,7 @@ async def is_served(sidecar, node_id):
 
 
 @SIZES
-@pytest.mark.parametrize("is_busy", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["idle", "busy"])
+@pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "busy"])
 @in_simulated_time
 async def test_early_password_is_tried_once_in_30_s(network, broker_count, is_busy):
     async with running(network, broker_count) as sidecar:
@@ -150,6 +151,7 @@ async def test_revoked_password_after_a_restart_of_all_brokers(network, broker_c
         assert await seconds_until(lambda: logged_in(sidecar) == set(sidecar.brokers)) <= 30
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_missing_log_head_is_reported_and_fetched_again(network):
     async with running(network) as sidecar:
@@ -168,6 +170,7 @@ async def test_missing_log_head_is_reported_and_fetched_again(network):
         assert await seconds_until(partial(is_healthy, sidecar)) <= 30
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("password", ["corrected", OLD], ids=["new secret", "rotation back"])
 @in_simulated_time
 async def test_other_password_is_used_at_once(network, password):
@@ -180,6 +183,7 @@ async def test_other_password_is_used_at_once(network, password):
         assert is_healthy(sidecar)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("known_s", [1, 20, 100])
 @in_simulated_time
 async def test_sidecar_starts_before_its_user_exists(network, known_s):
@@ -210,6 +214,7 @@ async def with_scram(network, user, known_s, identity="client"):
         yield sidecar
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("late", [(3,), (2, 3)])
 @pytest.mark.parametrize("known_s", [0.5, 40])
 @in_simulated_time
@@ -220,6 +225,7 @@ async def test_late_broker_lacks_the_user_at_the_start(network, user, late, know
         assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= min(known_s + 7, 16)
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_late_broker_lacks_a_rotated_scram_credential(network, user):
     known_s = {}
@@ -232,6 +238,7 @@ async def test_late_broker_lacks_a_rotated_scram_credential(network, user):
         assert await is_served(sidecar, 3)
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_pause_for_scram_grows_to_30_s(network, user):
     known_s = {}
@@ -245,6 +252,7 @@ async def test_pause_for_scram_grows_to_30_s(network, user):
         assert min(later - earlier for earlier, later in pairwise(user.logins[-8:])) >= 29.9
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("since_s", [0, 40], ids=["from the start", "later"])
 @pytest.mark.parametrize("identity", ["client", "sidecar"])
 @in_simulated_time
@@ -265,6 +273,7 @@ async def test_one_broker_rejects_for_ever(network, identity, since_s):
         assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= 7
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_one_broker_does_not_take_every_attempt(network):
     async with running(network, 4) as sidecar:
@@ -280,6 +289,7 @@ async def test_one_broker_does_not_take_every_attempt(network):
         assert await seconds_until(lambda: logged_in(sidecar) == {2, 3, 4}) <= 60
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_short_fault_that_closes_logins_starts_no_pause(network):
     async with running(network, identity="sidecar") as sidecar:
@@ -292,6 +302,7 @@ async def test_short_fault_that_closes_logins_starts_no_pause(network):
         assert await is_served(sidecar, 2)
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_own_login_of_a_client_is_forwarded_during_the_pause(network):
     async with running(network) as sidecar:
@@ -306,6 +317,7 @@ async def test_own_login_of_a_client_is_forwarded_during_the_pause(network):
         assert await client.ask(METADATA)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("closes", [False, True], ids=["error", "close"])
 @in_simulated_time
 async def test_clients_that_use_the_login_of_the_sidecar_are_served_as_soon_as_it_works(network, closes):
@@ -326,6 +338,7 @@ async def test_clients_that_use_the_login_of_the_sidecar_are_served_as_soon_as_i
         assert [await is_served(sidecar, node_id) for node_id in (1, 2, 3)] == [True] * 3
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_one_broker_that_lacks_a_new_password_keeps_no_client_from_the_others(network):
     async with running(network, identity="sidecar") as sidecar:
@@ -336,6 +349,7 @@ async def test_one_broker_that_lacks_a_new_password_keeps_no_client_from_the_oth
         assert [await is_served(sidecar, node_id) for node_id in (1, 2, 3)] == [False, True, True]
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_a_broker_that_hangs_in_logins_delays_no_client_of_another_broker(network):
     async with running(network, identity="sidecar") as sidecar:
@@ -348,6 +362,7 @@ async def test_a_broker_that_hangs_in_logins_delays_no_client_of_another_broker(
         assert elapsed_s() - began_s < 0.1
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_one_closed_login_with_a_new_password_starts_no_pause(network):
     async with running(network) as sidecar:
@@ -361,6 +376,7 @@ async def test_one_closed_login_with_a_new_password_starts_no_pause(network):
         assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= 7
 
 
+@pytest.mark.ci
 @in_simulated_time
 async def test_reauthentication_waits_for_the_end_of_the_pause(network):
     async with running(network, **with_logins(lifetime_ms=600_000)) as sidecar:
