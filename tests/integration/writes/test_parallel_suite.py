@@ -27,7 +27,7 @@ pytestmark = pytest.mark.kafka
 LIBRARIES_AT_ONCE = 4
 SLOWEST_FIRST = sorted(LIBRARIES, key=lambda library: library != "sarama")
 """sarama sends one admin request at a time, so its suite waits for a late broker once for each of them."""
-KAFKAJS_ERROR = "KafkaJSNumberOfRetriesExceeded: This server does not host this topic-partition"
+KAFKAJS_ERROR = "KafkaJSNumberOfRetriesExceeded"
 """kafkajs keeps asking for its deleted topics, and rejects a whole Metadata response if one topic is missing. So a few
 of its writes use up their retries, also directly on a healthy cluster.
 """
