@@ -9,50 +9,25 @@ from itertools import pairwise
 
 import pytest
 
-from tests.support.fake_broker import HangUp
 from tests.support.fake_login import SCRAM, FakeSasl
 from tests.support.kafka.ports import free_ports
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import ignore, plain_login, wait
+from tests.unit.sidecar.net.credentials.directory import (
+    NEW,
+    OLD,
+    Directory,
+    is_healthy,
+    logged_in,
+    restart,
+    seconds_until,
+)
 from tests.unit.sidecar.net.simulated_sidecar import CREATE, LIST_OFFSETS, METADATA, reload, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
 
-OLD, NEW = "secret", "rotated"
 SIZES = pytest.mark.parametrize(
     "broker_count", [pytest.param(3, marks=pytest.mark.ci), pytest.param(30, marks=pytest.mark.slow)]
 )
-
-
-class Directory:
-    """Checks alice's password for all brokers.
-
-    Attributes:
-        valid: the passwords that it accepts.
-        rejecting: the brokers that reject all of alice's passwords.
-        closes: a rejected login is closed without a response.
-        accepted_s, rejected_s: the time of each of alice's logins.
-    """
-
-    def __init__(self, sidecar):
-        self.valid, self.rejecting, self.closes = {OLD}, set(), False
-        self.accepted_s, self.rejected_s = [], []
-        self._passwords = sidecar.cluster.sasl.passwords
-        for broker in sidecar.brokers.values():
-            broker.on_login = partial(self._before_login, broker.node_id)
-
-    def _before_login(self, node_id, message):
-        _, user, password = message.decode().split("\0")
-        if user != "alice":
-            return
-        is_valid = password in self.valid and node_id not in self.rejecting
-        (self.accepted_s if is_valid else self.rejected_s).append(elapsed_s())
-        self._passwords[user] = password if is_valid else None
-        if self.closes and not is_valid:
-            raise HangUp
-
-    @property
-    def gaps_s(self):
-        return [round(later - earlier, 2) for earlier, later in pairwise(self.rejected_s)]
 
 
 @contextlib.asynccontextmanager
@@ -82,33 +57,6 @@ async def traffic(sidecar):
     yield
     assert not working.done(), working.exception()
     working.cancel()
-
-
-async def restart(sidecar, *node_ids):
-    node_ids = node_ids or tuple(sidecar.brokers)
-    for node_id in node_ids:
-        await sidecar.brokers[node_id].stop()
-    await wait(0.1)
-    assert logged_in(sidecar).isdisjoint(node_ids)
-    for node_id in node_ids:
-        await sidecar.brokers[node_id].start()
-
-
-async def seconds_until(condition):
-    began_s = elapsed_s()
-    while not condition():
-        assert elapsed_s() < began_s + 120
-        await wait(0.05)
-    return round(elapsed_s() - began_s, 2)
-
-
-def is_healthy(sidecar):
-    found = sidecar.app.readiness()
-    return (found.ready, found.guarantee, found.reasons) == (True, "full", ())
-
-
-def logged_in(sidecar):
-    return set(sidecar.app.driver.core.cluster.logged_in)
 
 
 async def is_served(sidecar, node_id):
@@ -145,7 +93,9 @@ async def test_revoked_password_after_a_restart_of_all_brokers(network, broker_c
         directory.valid, directory.closes = set(), closes
         await restart(sidecar)
         await wait(300)
-        assert min(directory.gaps_s[first_rejections - 1 :]) >= 30
+        gaps_s = directory.gaps_s[first_rejections - 1 :]
+        assert all(gap_s >= least_s for gap_s, least_s in zip(gaps_s, (5, 5, 10, 20), strict=False))
+        assert min(gaps_s[4:]) >= 30
         assert "the sidecar cannot log in" in str(sidecar.app.readiness().reasons)
         directory.valid = {OLD}
         assert await seconds_until(lambda: logged_in(sidecar) == set(sidecar.brokers)) <= 30

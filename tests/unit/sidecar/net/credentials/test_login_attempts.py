@@ -8,23 +8,26 @@ import pytest
 
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
-from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed, LoginPaused
+from tidegate.sidecar.net.credentials.sasl import Credentials, LoginClosed, LoginFailed, LoginPaused
 
 SECRET = Credentials(mechanism="PLAIN", username="alice", password="old")
 OTHER = replace(SECRET, password="new")
+SCRAM = replace(SECRET, mechanism="SCRAM-SHA-512")
+OAUTH = Credentials(mechanism="OAUTHBEARER", token="first", tokens=object())
+KERBEROS = Credentials(mechanism="GSSAPI", tickets=object())
 
 
-async def logins(attempts, rejecting, seconds, secret=SECRET, response_s=0.125, timeout_s=10):
+async def logins(attempts, rejecting, seconds, secret=SECRET, response_s=0.125, timeout_s=10, error=LoginFailed):
     """Three brokers are wanted every second; returns when each login has reached which broker."""
     reached = []
 
     async def log_in(broker):
-        with suppress(LoginFailed, LoginPaused, TimeoutError):
+        with suppress(error, LoginPaused, TimeoutError):
             async with asyncio.timeout(timeout_s), attempts.attempt(broker, secret):
                 reached.append((round(elapsed_s(), 3), broker))
                 await asyncio.sleep(response_s)
                 if broker in rejecting:
-                    raise LoginFailed("rejected")
+                    raise error("rejected")
 
     for _ in range(seconds):
         await asyncio.gather(asyncio.sleep(1), *map(log_in, (1, 2, 3)))
@@ -39,7 +42,7 @@ async def after_the_start(secret=SECRET):
 
 
 @in_simulated_time
-async def test_rejected_secret_is_tried_once_in_30_s():
+async def test_secret_that_was_never_accepted_is_tried_once_in_30_s():
     reached = await logins(LoginAttempts(pauses_all=True), {1, 2, 3}, 100)
     assert [time_s for time_s, _ in reached] == [0, 31, 62, 93]
 
@@ -67,7 +70,66 @@ async def test_every_login_is_tried_until_the_first_is_accepted():
 
 @in_simulated_time
 async def test_revoked_secret_is_tried_at_a_second_broker():
-    assert await logins(await after_the_start(), {1, 2, 3}, 40) == [(100, 1), (100.125, 2), (131, 3)]
+    assert await logins(await after_the_start(), {1, 2, 3}, 5) == [(100, 1), (100.125, 2)]
+
+
+@pytest.mark.parametrize(
+    ("accepted", "rejected", "times_s"),
+    [
+        pytest.param(SECRET, OTHER, [0, 31, 62, 93], id="password that was never accepted"),
+        pytest.param(SECRET, SECRET, [0, 0, 6, 13, 27, 55, 86], id="revoked password"),
+        pytest.param(SECRET, KERBEROS, [0, 31, 62, 93], id="ticket that was never accepted"),
+        pytest.param(KERBEROS, KERBEROS, [0, 0, 6, 13, 27, 55, 86], id="ticket that has worked"),
+        pytest.param(SECRET, SCRAM, [0, 1, 3, 7, 15, 31, 62, 93], id="SCRAM"),
+        pytest.param(SECRET, OAUTH, [0, 1, 3, 7, 15, 31, 62, 93], id="OAuth"),
+    ],
+)
+@in_simulated_time
+async def test_pause_is_as_long_as_the_rejections_have_lasted(accepted, rejected, times_s):
+    reached = await logins(await after_the_start(accepted), {1, 2, 3}, 100, rejected)
+    assert [int(time_s) - 100 for time_s, _ in reached] == times_s
+
+
+@in_simulated_time
+async def test_pause_is_short_again_after_an_acceptance():
+    attempts = await after_the_start()
+    await logins(attempts, {1, 2, 3}, 100)
+    await logins(attempts, set(), 40)
+    await asyncio.sleep(10)
+    began_s = elapsed_s()
+    assert [int(time_s - began_s) for time_s, _ in await logins(attempts, {1, 2, 3}, 10)] == [0, 0, 6]
+
+
+@in_simulated_time
+async def test_acceptance_ends_a_series_of_closed_logins():
+    attempts = await after_the_start()
+    for _ in range(5):
+        assert len(await logins(attempts, {3}, 1, error=LoginClosed)) == 3
+        await asyncio.sleep(3)
+
+
+@in_simulated_time
+async def test_overlapping_closed_logins_start_no_pause():
+    attempts = LoginAttempts()
+    await logins(attempts, set(), 1)
+    assert await logins(attempts, {1, 2, 3}, 1, error=LoginClosed) == [(1, 1), (1, 2), (1, 3)]
+    assert len(await logins(attempts, set(), 1)) == 3
+
+
+@in_simulated_time
+async def test_broker_that_rejected_only_at_the_start_is_paused_like_the_others():
+    attempts = LoginAttempts()
+    await logins(attempts, {3}, 2)
+    await logins(attempts, set(), 40)
+    assert [broker for _, broker in await logins(attempts, {3}, 4)].count(3) == 1
+
+
+@in_simulated_time
+async def test_broker_that_accepts_again_is_not_paused_for_another_broker():
+    attempts = await after_the_start()
+    await logins(attempts, {3}, 1)
+    await logins(attempts, set(), 40)
+    assert [broker for _, broker in await logins(attempts, {1}, 2)] == [1, 2, 3, 2, 3]
 
 
 @in_simulated_time
@@ -97,7 +159,7 @@ async def test_cancelled_login_uses_up_the_attempt():
 async def test_only_a_new_token_ends_the_pause(token, count):
     first = Credentials(mechanism="OAUTHBEARER", token="first", tokens=object())
     attempts = await after_the_start(first)
-    await logins(attempts, {1, 2, 3}, 1, replace(first, token="second"))
+    await logins(attempts, {1, 2, 3}, 20, replace(first, token="second"))
     assert len(await logins(attempts, set(), 1, replace(first, token=token))) == count
 
 

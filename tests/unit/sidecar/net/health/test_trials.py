@@ -147,14 +147,14 @@ async def test_rejected_login(network):
     async with simulated(network, **options) as sidecar:
         await wait(5)
         before = logins(sidecar)
-        options["sasl"].passwords["alice"] = "replaced"
-        await reload(sidecar)
+        await reload(sidecar, "mistyped")
         (reason,) = reasons(sidecar)
         assert reason.startswith("new connections to broker 1 fail: SASL PLAIN login as 'alice' failed")
         for _ in range(5):
             await fail_once(sidecar, REJECTED_REQUEST, 10)
         assert logins(sidecar) - before == 1
         assert reasons(sidecar)[0].startswith("new connections to brokers 1, 2 fail")
+        options["sasl"].passwords["alice"] = "replaced"
         await reload(sidecar, password="replaced")
         assert reasons(sidecar) == ()
 
@@ -168,13 +168,12 @@ async def test_brokers_share_pause_after_rejection(network):
             return sum(len(broker.asked_for(ApiKey.SASL_AUTHENTICATE)) for broker in sidecar.brokers.values())
 
         await wait(10)
-        options["sasl"].passwords["alice"] = "replaced"
-        await reload(sidecar)
+        await reload(sidecar, "rotated")
         before = all_logins()
         await wait(100)
         assert all_logins() - before == 3
         assert "brokers 1, 2, 3, 4 fail" in reasons(sidecar)[0]
-        options["sasl"].passwords["alice"] = "secret"
+        options["sasl"].passwords["alice"] = "rotated"
         await wait(31)
         assert reasons(sidecar) == ()
 
@@ -226,7 +225,7 @@ async def test_partly_accepted_password_keeps_pause(network):
         await wait(CONNECTED_S)
         rejected_s = reject_logins(sidecar, [2, 3, 4])
         await reload(sidecar, wait_s=100)
-        assert [round(later - earlier) for earlier, later in pairwise(rejected_s)] == [30, 30, 30]
+        assert [round(later - earlier) for earlier, later in pairwise(rejected_s)] == [5, 5, 20, 30, 30]
         assert reasons(sidecar)[0].startswith("new connections to brokers 2, 3, 4 fail")
 
 
