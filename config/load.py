@@ -57,10 +57,6 @@ _OVERRIDES_FILE: Final = (
     "would get the login from cluster.command_config, because TIDEGATE_PREFER_FILE_BROKERS has no effect. Use the Helm "
     "chart of this version, or remove both this key and the variable"
 )
-_ONLY_IPV4: Final = (
-    "serves only IPv4, because TIDEGATE_ADMIN_BOTH_FAMILIES has no effect. Write `[::]` in place of `0.0.0.0`, and "
-    "remove the variable"
-)
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
     ("cluster", "address_map"): "--map-address",
@@ -354,9 +350,6 @@ def _parse_sidecar(document: Document) -> SidecarConfig:
         # The section `cluster.security` of the YAML file is not used then.
         blanks = frozenset(at for at in blanks if at[:2] != ("cluster", "security"))
     _refuse_blanks(config, document, blanks)
-    is_any_ipv4 = config.admin.bind.host == "0.0.0.0"  # noqa: S104 - nothing is bound here
-    if is_any_ipv4 and os.environ.get("TIDEGATE_ADMIN_BOTH_FAMILIES") == "true":
-        log.warning("%s", document.fault(("admin", "bind"), _ONLY_IPV4))
     return config
 
 

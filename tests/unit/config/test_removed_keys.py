@@ -41,11 +41,3 @@ def test_a_pod_that_prefers_the_files_brokers_never_gets_others(tmp_path, monkey
     assert list(map(str, parse_sidecar(text, "f").cluster.bootstrap_servers)) == ["of-file:9092"]
     with pytest.raises(ConfigError, match=r"^f:3: cluster\.bootstrap_servers: .*TIDEGATE_PREFER_FILE_BROKERS"):
         parse_sidecar(f"{text}  bootstrap_servers: [of-chart:9092]", "f")
-
-
-@pytest.mark.parametrize(("bind", "warns"), [("0.0.0.0:9464", True), ("[::]:9464", False), ("127.0.0.1:9464", False)])
-def test_a_pod_that_asks_for_both_families_is_told_if_it_gets_only_ipv4(bind, warns, monkeypatch, caplog):
-    monkeypatch.setenv("TIDEGATE_ADMIN_BOTH_FAMILIES", "true")
-    config = parse_sidecar(f"cluster: {{bootstrap_servers: 'kafka:9092'}}\nadmin: {{bind: '{bind}'}}", "f")
-    assert str(config.admin.bind) == bind
-    assert [message.startswith("f:2: admin.bind: serves only IPv4") for message in caplog.messages] == [True] * warns
