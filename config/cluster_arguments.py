@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tidegate.config.faults import ConfigError, Fault, KeyPath, dotted
-from tidegate.config.files import Inline, file_error
+from tidegate.config.files import Inline
 from tidegate.config.origin import Form, Interface, Origin
 from tidegate.config.redaction import shown_key
 from tidegate.config.sidecar import Cluster
@@ -54,16 +54,14 @@ def load_cluster(
         # ready sooner.
         from tidegate.config.load import read_command_config
 
-        keys = read_command_config(command_config, interface=interface)
+        keys = read_command_config(command_config, interface=interface, needs_brokers=bootstrap is None)
     if bootstrap is not None:
         try:
             keys["bootstrap_servers"] = parse_servers(bootstrap)
         except ValueError as error:
             raise ValueError(f"bootstrap_servers: {error}") from None
     elif "bootstrap_servers" not in keys:
-        if command_config is None:
-            raise ValueError("pass the brokers' addresses as bootstrap, or pass properties with bootstrap.servers")
-        raise file_error(command_config, "has no bootstrap.servers; add them, or name the brokers (--bootstrap)")
+        raise ValueError("pass the brokers' addresses as bootstrap, or pass properties with bootstrap.servers")
     if mappings := list(address_map):
         keys["address_map"] = mappings
     cluster, violations = validate(Cluster, keys)

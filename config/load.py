@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
@@ -30,6 +31,7 @@ from tidegate.config.values import AddressMap
 if TYPE_CHECKING:
     # Not imported at run time, so that a sidecar starts sooner.
     from tidegate.config.backend import BackendConfig
+    from tidegate.config.clients.properties import Property
     from tidegate.config.document import Document, Plain
 
 log = logging.getLogger("tidegate.config")
@@ -143,7 +145,8 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     from tidegate.config.backend import BackendConfig
 
     content = read_unmarked(path)
-    if (keys := _from_properties(path, content, is_check=True)) is not None:
+    if (properties := _properties(path, content)) is not None:
+        keys = _from_properties(path, properties, is_check=True)
         cluster = Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
         return cluster if "bootstrap_servers" in keys else cluster.model_copy(update={"bootstrap_servers": ()})
     document = _document(text_of(path, content), str(path))
@@ -152,7 +155,9 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     return _parse_sidecar(document)
 
 
-def read_command_config(path: str | Path, *, interface: Interface = "options") -> dict[str, Any]:
+def read_command_config(
+    path: str | Path, *, interface: Interface = "options", needs_brokers: bool = False
+) -> dict[str, Any]:
     """Read a `--command-config` file, and return its settings as keys of the configuration section `cluster`.
 
     The file has a Kafka client's properties, the whole configuration of a sidecar, or YAML with only the security
@@ -161,12 +166,15 @@ def read_command_config(path: str | Path, *, interface: Interface = "options") -
 
     Args:
         interface: how the user has passed the file's name.
+        needs_brokers: the user has given no other brokers, so a file without brokers is an error.
 
     Raises:
         ConfigError: with all errors of the file, sorted by line.
     """
     content = read_unmarked(path)
-    if (keys := _from_properties(path, content, interface)) is None:
+    if (properties := _properties(path, content)) is not None:
+        keys = _from_properties(path, properties, interface)
+    else:
         cluster, key_prefix = _command_cluster(_document(text_of(path, content), str(path)))
         keys = {key: value for key, value in cluster if key in ("bootstrap_servers", *_CommandCluster.model_fields)}
         origin = Origin(interface=interface, is_command_config=True, key_prefix=key_prefix)
@@ -174,30 +182,41 @@ def read_command_config(path: str | Path, *, interface: Interface = "options") -
         # file.
         if not keys["security"].origin.is_command_config:
             keys["security"] = keys["security"].with_origin(origin)
+    if needs_brokers and "bootstrap_servers" not in keys:
+        from tidegate.config.clients.client_settings import no_brokers
+
+        raise ConfigError([no_brokers(properties or {}, str(path), "--bootstrap")])
     return {**keys, "command_config": Path(path)}
 
 
+def _properties(path: str | Path, content: bytes) -> Mapping[str, Property] | None:
+    """Parse a Kafka client's properties file. Return None if the file seems to be Tidegate's own YAML instead.
+
+    Raises:
+        ConfigError: the file is invalid, or looks like an application's configuration.
+    """
+    # Imported here and below, so that a sidecar without a properties file starts sooner.
+    from tidegate.config.clients.file_kinds import are_properties, client_properties
+
+    return client_properties(content, path) if are_properties(content, Path(path).name) else None
+
+
 def _from_properties(
-    path: str | Path, content: bytes, interface: Interface = "config", *, is_check: bool = False
-) -> dict[str, Any] | None:
-    """Translate a Kafka client's properties file into keys of the configuration section `cluster`, and return these
-    keys as a dict. Return None if the file seems to be Tidegate's own YAML configuration instead.
+    path: str | Path, properties: Mapping[str, Property], interface: Interface = "config", *, is_check: bool = False
+) -> dict[str, Any]:
+    """Translate the properties of the file `path` into keys of the configuration section `cluster`, and return these
+    keys as a dict.
 
     Args:
         is_check: the user has asked to check the file. Then warn of every unused security protocol in the file, even
             if there is a good reason why it is unused, and refuse a file that sets neither brokers nor a protocol.
 
     Raises:
-        ConfigError: the file is invalid, or looks like an application's configuration.
+        ConfigError: some properties are invalid or not supported.
     """
-    # Imported here, so that a sidecar without a properties file starts sooner.
     from tidegate.config.clients.client_settings import cluster_keys, nothing_found
-    from tidegate.config.clients.file_kinds import are_properties, client_properties
     from tidegate.config.clients.unused_protocols import warn_of_unused_protocols
 
-    if not are_properties(content, Path(path).name):
-        return None
-    properties = client_properties(content, path)
     keys = cluster_keys(properties, system_properties())
     # If the file's brokers or protocol were found, any other protocol in the file is probably for a second cluster.
     is_understood = "bootstrap_servers" in keys or "security.protocol" in properties
@@ -209,23 +228,27 @@ def _from_properties(
     return {**keys, "security": keys["security"].with_origin(origin)}
 
 
-def _with_command_config(document: Document) -> Any:
-    """Return the parsed content of a sidecar's YAML file. If the key `cluster.command_config` names a Kafka client's
-    properties file, the result also contains the settings from that properties file.
+def _with_command_config(document: Document) -> Document:
+    """Return a sidecar's YAML document with the settings of the properties file that `cluster.command_config` names.
+    If neither file has brokers, the result has a fault that names the properties file.
     """
-    at = ("cluster", "command_config")
+    at, servers = ("cluster", "command_config"), ("cluster", "bootstrap_servers")
     match document.value:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
             if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
             if cluster.get("bootstrap_servers") and os.environ.get("TIDEGATE_PREFER_FILE_BROKERS") == "true":
-                raise ConfigError([document.fault(("cluster", "bootstrap_servers"), _OVERRIDES_FILE)])
-            keys = _from_properties(path, read_unmarked(path))
-            if keys is None:
+                raise ConfigError([document.fault(servers, _OVERRIDES_FILE)])
+            if (properties := _properties(path, read_unmarked(path))) is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
-            return {**sections, "cluster": {**keys, **cluster, "command_config": path}}
-        case other:
-            return other
+            keys: Any = {**_from_properties(path, properties), **cluster, "command_config": path}
+            document = replace(document, value=cast("Plain", {**sections, "cluster": keys}))
+            if "bootstrap_servers" not in keys and not document.is_faulty(servers):
+                from tidegate.config.clients.client_settings import no_brokers
+
+                fault = no_brokers(properties, path, "cluster.bootstrap_servers")
+                return replace(document, faults=(*document.faults, fault), faulty=document.faulty | {servers})
+    return document
 
 
 def _command_cluster(document: Document) -> tuple[Section, str]:
@@ -296,7 +319,7 @@ def from_arguments(
         cluster["security"] = ClusterSecurity().with_origin(Origin(interface="options", form="nothing"))
     else:
         try:
-            cluster = read_command_config(command_config) | cluster
+            cluster = read_command_config(command_config, needs_brokers=bootstrap is None) | cluster
         except ConfigError as error:
             if bootstrap is None:
                 raise
@@ -332,7 +355,8 @@ def _document(text: str, name: str, environment: Mapping[str, str] | None = None
 def _parse(model: type[Model], document: Document) -> Model:
     try:
         _expand_homes(model, document)
-        return _from_document(model, document, _with_command_config(document))
+        whole = _with_command_config(document)
+        return _from_document(model, whole, whole.value)
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 

@@ -78,17 +78,29 @@ def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | 
 
 
 def nothing_found(properties: Mapping[str, Property], name: str) -> ConfigError:
-    """Return the error for the file `name`, whose `properties` set neither brokers nor a security protocol. The error
-    points to a line that looks like `bootstrap.servers`, if there is one.
-    """
+    """Return the error for the file `name`, whose `properties` set neither brokers nor a security protocol."""
     reason = "has no brokers and no security.protocol that the sidecar can use"
+    remedy = "name a Kafka client's properties file, or add bootstrap.servers or security.protocol to this file"
+    return ConfigError([_missing_servers(properties, name, reason, remedy)])
+
+
+def no_brokers(properties: Mapping[str, Property], name: str, setting: str) -> Fault:
+    """Return the error for the file `name`, whose `properties` set no brokers. The user could also give the brokers
+    with the option or key `setting`.
+    """
+    return _missing_servers(properties, name, "has no bootstrap.servers", f"add them, or name the brokers ({setting})")
+
+
+def _missing_servers(properties: Mapping[str, Property], name: str, reason: str, remedy: str) -> Fault:
+    """Return a `Fault` that points to the first line that looks like `bootstrap.servers`. Without such a line, the
+    `Fault` ends with `remedy`.
+    """
     for setting in properties.values():
         key = _name(setting)
         if _LIKE_SERVERS.search(key) or get_close_matches(key, ["bootstrap.servers"], cutoff=0.85):
-            remedy = "if this line has the brokers, it needs exactly the name bootstrap.servers"
-            return ConfigError([Fault(name=name, line=setting.line, reason=f"{reason}; {remedy}")])
-    remedy = "name a Kafka client's properties file, or add bootstrap.servers or security.protocol to this file"
-    return ConfigError([Fault(name=name, reason=f"{reason}; {remedy}")])
+            rename = "if this line has the brokers, it needs exactly the name bootstrap.servers"
+            return Fault(name=name, line=setting.line, reason=f"{reason}; {rename}")
+    return Fault(name=name, reason=f"{reason}; {remedy}")
 
 
 def _without_jaas_file(properties: Mapping[str, Property], system: SystemProperties) -> dict[str, Any] | None:

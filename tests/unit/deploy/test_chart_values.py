@@ -280,7 +280,7 @@ def test_a_file_without_brokers_gets_none_from_the_chart(line, tmp_path, monkeyp
     found = rendered(tmp_path, {"config": {"cluster": {"command_config": str(file)}}})
     for variable in pod(found)["initContainers"][0].get("env", ()):
         monkeypatch.setenv(variable["name"], variable["value"])
-    with pytest.raises(ConfigError, match=r"cluster\.bootstrap_servers: required"):
+    with pytest.raises(ConfigError, match=r"client\.properties(:1)?: .*bootstrap\.servers"):
         parse_sidecar(configuration_text(found), "chart")
 
 
