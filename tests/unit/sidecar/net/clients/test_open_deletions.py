@@ -58,8 +58,8 @@ async def asks(client, *names, version=12):
     return [topic["error_code"] for topic in topics], elapsed_s() - sent_s
 
 
-def consumers_requests(sidecar):
-    return [each for each in sidecar.brokers[1].asked_for(ApiKey.METADATA) if each.client_id == "consumer"]
+def consumers_requests(sidecar, node_id=1):
+    return [each for each in sidecar.brokers[node_id].asked_for(ApiKey.METADATA) if each.client_id == "consumer"]
 
 
 def execute_late(broker, api_key):
@@ -360,9 +360,9 @@ async def test_a_routed_request_creates_nothing_and_leaves_its_shared_connection
 # Unrelated topics
 
 
-def creations(sidecar):
-    """Returns the topics of each of the consumer's requests that may create topics, except its first three."""
-    bodies = [each.body for each in consumers_requests(sidecar)[3:]]
+def creations(sidecar, node_id=1, skipped=3):
+    """Returns the topics of each of the consumer's requests that may create topics, except its first ``skipped``."""
+    bodies = [each.body for each in consumers_requests(sidecar, node_id)[skipped:]]
     return [[each["name"] for each in body["topics"]] for body in bodies if body.get("allow_auto_topic_creation", True)]
 
 
@@ -473,6 +473,29 @@ async def test_a_refresh_at_a_stuck_broker_creates_its_unrelated_topic_without_a
         await begin_slow_deletion(sidecar, admin, "orders")
         assert await asks(producer, "orders", "payments") == ([0, LEADERLESS], about(0.3, 0.01))
         assert sorted(topics.ids) == ["payments", "refunds"]
+
+
+@in_simulated_time
+async def test_a_queued_request_for_unrelated_topics_leaves_out_a_topic_whose_deletion_has_opened_since(network):
+    async with pinned(network) as (sidecar, topics, admin, producer):
+        await begin_slow_deletion(sidecar, admin, "orders")
+        earlier = len(consumers_requests(sidecar, LEADER))
+        delay(sidecar.brokers[LEADER], ApiKey.METADATA, 0.1)
+        asked = create_task(asks(producer, "orders", "payments", "refunds"))
+        await wait(0.05)
+        # Another client sees a newer topic. So the request for the two unrelated topics has to wait for broker 2.
+        topics.stuck.add(LEADER)
+        topics.add("payments")
+        other = await sidecar.connect(1)
+        await other.log_in("alice")
+        await other.ask(METADATA)
+        await wait(0.2)
+        assert len(consumers_requests(sidecar, LEADER)) == earlier + 1
+        await other.send(delete("payments"))
+        topics.recover()
+        codes, _ = await asked
+        assert (creations(sidecar, LEADER, earlier), list(topics.ids)) == ([["refunds"]], ["refunds"])
+        assert codes == [LEADERLESS, LEADERLESS, 0]
 
 
 @in_simulated_time
