@@ -48,8 +48,12 @@ class Client {
       else await this.shared[method](topic);
       this.say("returned", number);
     } catch (error) {
-      this.say("returned", number, [error, ...(error.errors ?? [])].join(" ").replace(/\s+/g, " "));
+      this.say("returned", number, this.describe(error).replace(/\s+/g, " "));
     }
+  }
+
+  describe(error) {
+    return [error, ...(error.errors ?? [])].join(" ");
   }
 
   async poll() {
@@ -95,6 +99,12 @@ class KafkajsClient extends Client {
       delete: (topic) => admin.deleteTopics({ topics: [topic] }),
       disconnect: () => Promise.all([producer.disconnect(), admin.disconnect()]),
     };
+  }
+
+  // An error code has the same text in every API. Only the stack of the cause shows which response had the code.
+  describe(error) {
+    const api = error.cause?.stack?.match(/protocol\/requests\/(\w+)\/v\d+\/response\.js/)?.[1];
+    return super.describe(error) + (api ? ` (in a ${api} response)` : "");
   }
 
   async transact([first, ...rest], ending) {

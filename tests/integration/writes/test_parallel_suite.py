@@ -27,9 +27,15 @@ pytestmark = pytest.mark.kafka
 LIBRARIES_AT_ONCE = 4
 SLOWEST_FIRST = sorted(LIBRARIES, key=lambda library: library != "sarama")
 """sarama sends one admin request at a time, so its suite waits for a late broker once for each of them."""
-KAFKAJS_ERROR = "KafkaJSNumberOfRetriesExceeded"
+MISSING_TOPIC_ERRORS = {
+    "KafkaJSNumberOfRetriesExceeded: This server does not host this topic-partition (in a metadata response)",
+    "KafkaJSNumberOfRetriesExceeded: Producing to topic without metadata",
+}
 """kafkajs keeps asking for its deleted topics, and rejects a whole Metadata response if one topic is missing. So a few
 of its writes use up their retries, also directly on a healthy cluster.
+
+The text is the error of the last attempt. After a rejected response, kafkajs drops the write's topic from its list. The
+next attempt gets the second error if it shares a Metadata request that was sent without this topic.
 """
 
 
@@ -58,7 +64,8 @@ def test_no_call_of_a_parallel_suite_fails(cluster, lag_ms):
     calls = {library: run.result() for library, run in runs.items()}
 
     failed_directly = {library: len(failures(each[DIRECT])) for library, each in calls.items()}
-    exhausted = [call for call in calls["kafkajs"][SIDECAR] if call.method == WRITE and KAFKAJS_ERROR in call.error]
+    kafkajs_writes = [call for call in calls["kafkajs"][SIDECAR] if call.method == WRITE]
+    exhausted = [call for call in kafkajs_writes if call.error in MISSING_TOPIC_ERRORS]
     assert len(exhausted) <= WORKERS // 2, exhausted
     failed = [call for each in calls.values() for call in failures(each[SIDECAR]) if call not in exhausted]
     assert not failed, "\n".join([*map(str, failed), f"Failed directly: {failed_directly}"])
