@@ -96,6 +96,8 @@ def _missing_servers(properties: Mapping[str, Property], name: str, reason: str,
     `Fault` ends with `remedy`.
     """
     for setting in properties.values():
+        if setting.key in SERVERS:
+            return Fault(name=name, line=setting.line, reason=f"{reason}; the value in this line is empty")
         key = _name(setting)
         if _LIKE_SERVERS.search(key) or get_close_matches(key, ["bootstrap.servers"], cutoff=0.85):
             rename = "if this line has the brokers, it needs exactly the name bootstrap.servers"

@@ -46,6 +46,13 @@ def test_file_without_a_similar_line_is_named(tmp_path, load, setting):
     assert error_of(load, file) == f"{file}: has no bootstrap.servers; add them, or name the brokers ({setting})"
 
 
+@pytest.mark.parametrize("load", [in_yaml, as_option, for_command])
+@pytest.mark.parametrize("line", ["bootstrap.servers=", "metadata.broker.list= "])
+def test_blank_line_is_not_called_misspelt(tmp_path, load, line):
+    (file := tmp_path / "client.properties").write_text(f"{LOGIN}{line}\n")
+    assert error_of(load, file) == f"{file}:5: has no bootstrap.servers; the value in this line is empty"
+
+
 @pytest.mark.parametrize("load", [as_option, for_command])
 def test_yaml_file_with_only_a_login_is_named(tmp_path, load):
     (file := tmp_path / "login.yaml").write_text("security: {protocol: SSL}")
