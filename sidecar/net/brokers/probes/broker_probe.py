@@ -575,9 +575,12 @@ class BrokerProbe:
                 connection = await self._open_probe_connection(spare, priority)
             except BrokerUnavailable as error:
                 self._failed(error)
-                delay_s = (
-                    login_backoff.failed(self, LOGIN_BACKOFF_S_MAX) if self._is_login_refused else backoff.failed(self)
-                )
+                if self._is_login_refused:
+                    # Paused logins have their own count, so that they do not lengthen the delay after a rejection.
+                    was_sent = error.paused_s is None
+                    delay_s = login_backoff.failed(was_sent, LOGIN_BACKOFF_S_MAX)
+                else:
+                    delay_s = backoff.failed(self)
                 if error.cause == OTHER_CLUSTER:
                     # Wait long, so that the rate limit leaves connections for discovery. The cluster may have been
                     # formatted again.
@@ -590,7 +593,7 @@ class BrokerProbe:
                 spare = None
                 priority = Priority.PROBE
             backoff.succeeded(self)
-            login_backoff.succeeded(self)
+            login_backoff = Backoff(LOGIN_BACKOFF_FACTOR)
             self._lost.clear()
             self.address.connected(connection.address)
             self._admission.other_cluster = None

@@ -202,6 +202,16 @@ async def test_pause_for_scram_grows_to_30_s(network, user):
         assert min(later - earlier for earlier, later in pairwise(user.logins[-8:])) >= 29.9
 
 
+@in_simulated_time
+async def test_paused_logins_do_not_delay_the_recovery_from_a_short_outage(network, user):
+    known_s = {}
+    async with with_scram(network, user, known_s) as sidecar:
+        await wait(5)
+        known_s |= dict.fromkeys(sidecar.brokers, elapsed_s() + 3)
+        await restart(sidecar)
+        assert await seconds_until(lambda: logged_in(sidecar) == {1, 2, 3}) <= 6
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("since_s", [0, 40], ids=["from the start", "later"])
 @pytest.mark.parametrize("identity", ["client", "sidecar"])
