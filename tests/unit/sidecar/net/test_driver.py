@@ -239,7 +239,7 @@ async def test_given_up_brokers_are_named(network, caplog, late, names):
         at(0.05, lambda: sidecar.cluster.commit(seen_by=(1,)))
         await sidecar.create_topic()
         assert sidecar.counters.given_up == {(node_id, "late"): 1 for node_id in late}
-    why = "not caught up within consistency.wait_timeout_ms"
+    why = "not known to have caught up within consistency.wait_timeout_ms"
     assert f"connection from {PEER}: the response to CreateTopics did not wait for {names}: {why}" in caplog.messages
 
 

@@ -27,7 +27,7 @@ async def test_held_write(network, caplog, throttle_ms):
     async with simulated(network) as sidecar:
         await write_throttled(sidecar, throttle_ms=throttle_ms)
         assert f"did not wait for brokers 1, 2: {QUOTA}" in caplog.text
-        assert "not caught up" not in caplog.text
+        assert "caught up" not in caplog.text
         assert {cause for _, cause in sidecar.counters.given_up} == {"unproven"}
 
 
@@ -35,7 +35,7 @@ async def test_held_write(network, caplog, throttle_ms):
 async def test_late_broker_is_still_blamed(network, caplog):
     async with simulated(network) as sidecar:
         await write_throttled(sidecar, stuck=(2,))
-        assert "did not wait for broker 2: not caught up" in caplog.text
+        assert "did not wait for broker 2: not known to have caught up" in caplog.text
         assert set(sidecar.counters.given_up) == {(1, "unproven"), (2, "late")}
 
 

@@ -91,7 +91,8 @@ async def test_broker_that_is_given_up_is_logged_and_counted(network, caplog):
         for _ in range(3):
             assert (await client.ask(simulated_sidecar.CREATE))["topics"]
         assert sidecar.app.driver.counters.given_up[2, "late"] == 3
-    text = "the response to CreateTopics did not wait for broker 2: not caught up within consistency.wait_timeout_ms"
+    why = "not known to have caught up within consistency.wait_timeout_ms"
+    text = f"the response to CreateTopics did not wait for broker 2: {why}"
     assert [line for line in caplog.messages if line.endswith(text)] == [
         f"connection from {simulated_sidecar.PEER}: {text}"
     ]
