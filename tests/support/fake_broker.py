@@ -77,6 +77,7 @@ class FakeBroker:
         versions: The supported versions of each API key, (min, max).
         accepted: The number of connections accepted so far.
         connections_max: Kafka's `max.connections.per.ip`: further connections are accepted, and closed unread.
+        expired: The requests at which it has closed a connection, because the SASL session had expired.
         carries_state: Whether it implements the proposal: flexible responses contain cluster id and position.
         queue_s: How long requests wait in its request queue. As in Kafka, a login and the requests before it do not.
         on_login: Gets the message of each SaslAuthenticate before the broker checks it; may raise `HangUp`.
@@ -98,6 +99,7 @@ class FakeBroker:
         self.versions = {int(key): (found[0], found[-1]) for key in ApiKey if (found := known_versions(key))}
         self.accepted = 0
         self.connections_max: int | None = None
+        self.expired: list[FakeRequest] = []
         self.carries_state = False
         self.queue_s = 0.0
         self.on_login: Callable[[bytes], None] = lambda message: None
@@ -165,6 +167,8 @@ class FakeBroker:
                             writer.write(frame(response))
                     elif (response := await self._handle(payload, writer, number, session)) is not None:
                         writer.write(frame(response))
+                    if session is not None and session.is_rejected:
+                        return
         except (OSError, CodecError, HangUp, asyncio.CancelledError):
             pass
         finally:
@@ -196,6 +200,9 @@ class FakeBroker:
             principal=None if session is None else session.principal,
         )
         self.asked.append(request)
+        if session is not None and not session.admits(key):
+            self.expired.append(request)
+            raise HangUp
         handler = self.handlers.get(key)
         if session is not None and key in (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE):
             if key == ApiKey.SASL_AUTHENTICATE and request.body is not None:

@@ -1,13 +1,17 @@
 """SASL of the fake broker: PLAIN and OAUTHBEARER with SaslHandshake v1, one principal per connection.
 
-As on Kafka's SASL listeners, a connection accepts only ApiVersions before authentication.
+As on Kafka's SASL listeners, a connection accepts only ApiVersions before authentication. The broker closes the
+connection after it has rejected a login, and at any request but SaslHandshake once the session has expired (KIP-368).
 """
 
+import asyncio
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 
 SCRAM = "SCRAM-SHA-256"
@@ -24,6 +28,8 @@ class FakeSasl:
         tokens: Token to principal, for OAUTHBEARER.
         scram_users: The users of SCRAM-SHA-256. The exchange has its four messages, but no proof is checked.
         lifetime_ms: The session lifetime; 0 if sessions do not expire.
+        enforces_lifetime: Whether a request on an expired session closes the connection. Turn it off for sessions of
+            milliseconds in real time, which any pause of the machine would end.
         raw_responses: The responses to raw tokens after SaslHandshake v0, in order; None for no response. Without any,
             the broker closes the connection, as for a failed login.
     """
@@ -32,6 +38,7 @@ class FakeSasl:
     tokens: dict[str, str] = field(default_factory=dict)
     scram_users: tuple[str, ...] = ()
     lifetime_ms: int = 0
+    enforces_lifetime: bool = True
     raw_responses: tuple[bytes | None, ...] = (b"",)
 
     def principal(self, mechanism: str, message: bytes) -> str | None:
@@ -54,6 +61,7 @@ class FakeSession:
         logins: The number of successful authentications.
         raw_tokens: The raw tokens received after SaslHandshake v0.
         takes_raw_tokens: Whether the next frame is a raw token.
+        is_rejected: Whether the latest login has failed, so that the broker closes the connection after its response.
     """
 
     sasl: FakeSasl
@@ -62,6 +70,14 @@ class FakeSession:
     mechanism: str = ""
     raw_tokens: list[bytes] = field(default_factory=list)
     takes_raw_tokens: bool = False
+    is_rejected: bool = False
+    _ends_s: float = math.inf
+
+    def admits(self, api_key: int) -> bool:
+        """Returns False if the session has expired. SaslHandshake is always admitted, and begins a new login."""
+        if api_key == ApiKey.SASL_HANDSHAKE:
+            self._ends_s = math.inf
+        return asyncio.get_running_loop().time() <= self._ends_s or not self.sasl.enforces_lifetime
 
     def take_raw_token(self, token: bytes) -> bytes | None:
         """The response to a raw token; the last one always authenticates."""
@@ -93,6 +109,7 @@ class FakeSession:
         if found is None and self.mechanism == "OAUTHBEARER" and message != b"\x01":
             return {"error_code": ErrorCode.NONE, "error_message": None, "auth_bytes": b'{"status":"invalid_token"}'}
         if found is None or self.principal not in (None, found):
+            self.is_rejected = True
             message_text = "Authentication failed"
             return {
                 "error_code": ErrorCode.SASL_AUTHENTICATION_FAILED,
@@ -101,6 +118,7 @@ class FakeSession:
             }
         self.principal = found
         self.logins += 1
+        self._ends_s = asyncio.get_running_loop().time() + (self.sasl.lifetime_ms / 1000 or math.inf)
         return {
             "error_code": ErrorCode.NONE,
             "error_message": None,

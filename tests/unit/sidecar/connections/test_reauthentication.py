@@ -25,7 +25,7 @@ async def at(tmp_path, monkeypatch):
     login = {"mechanism": "PLAIN", "username": "tidegate", "password_file": str(tmp_path / "password")}
     section = {"security": {"protocol": "SASL_PLAINTEXT", "sasl": login}}
     async with (
-        FakeCluster(1, sasl=FakeSasl(passwords={"tidegate": "secret"})) as cluster,
+        FakeCluster(1, sasl=FakeSasl(passwords={"tidegate": "secret"}, enforces_lifetime=False)) as cluster,
         serving(
             str(cluster.brokers[1].address), consistency=PATIENT, listener={"identity": "sidecar"}, cluster=section
         ) as sidecar,

@@ -210,6 +210,7 @@ async def test_reauthentication_changes_the_identity_of_routed_reads(tmp_path: P
 async def test_an_identity_ends_with_the_session_of_its_client(tmp_path: Path) -> None:
     async with sasl_cluster(tmp_path) as at:
         assert at.cluster.sasl is not None
+        at.cluster.sasl.enforces_lifetime = False
         async with await at.login(plain("alice")) as expiring, await at.login(plain("alice")) as renewing:
             assert await routed_principal(expiring) == "alice at 2"
             for client, lifetime_ms in ((renewing, 100), (renewing, 0), (expiring, 100)):
@@ -226,15 +227,18 @@ async def test_an_identity_ends_with_the_session_of_its_client(tmp_path: Path) -
 
 
 async def test_a_failed_login_gives_no_identity(tmp_path: Path) -> None:
-    async with sasl_cluster(tmp_path) as at, await StateClient.open(at.sidecar.nodes[1]) as client:
-        await client.ask(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"})
-        response = await client.ask(ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0alice\0wrong"})
-        assert response.body["error_code"] == ErrorCode.SASL_AUTHENTICATION_FAILED
-        await client.ask(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "OAUTHBEARER"})
-        challenge = await client.ask(ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": bearer("unknown")})
-        assert challenge.body["error_code"] == ErrorCode.NONE
-        assert challenge.body["auth_bytes"] != b""
-        assert len(at.identities) == 0
+    async with sasl_cluster(tmp_path) as at:
+        async with await StateClient.open(at.sidecar.nodes[1]) as client:
+            await client.ask(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"})
+            response = await client.ask(ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0alice\0wrong"})
+            assert response.body["error_code"] == ErrorCode.SASL_AUTHENTICATION_FAILED
+            assert len(at.identities) == 0
+        async with await StateClient.open(at.sidecar.nodes[1]) as client:
+            await client.ask(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "OAUTHBEARER"})
+            challenge = await client.ask(ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": bearer("unknown")})
+            assert challenge.body["error_code"] == ErrorCode.NONE
+            assert challenge.body["auth_bytes"] != b""
+            assert len(at.identities) == 0
 
 
 async def test_the_sidecar_logs_in_for_clients_that_do_not(tmp_path: Path) -> None:

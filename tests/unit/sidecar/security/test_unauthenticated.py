@@ -16,6 +16,7 @@ from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.unit.sidecar.security.hostile import framed, metadata, request
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.net.clients import connection
 
 PASSWORD: Final = "own-secret"
@@ -61,6 +62,10 @@ async def test_requests_before_the_login_reach_the_broker(
             if b"n=alice" in b"".join(steps):
                 challenge = {"error_code": 0, "error_message": None, "auth_bytes": SCRAM_CHALLENGE}
                 broker.handlers[ApiKey.SASL_AUTHENTICATE] = lambda _: challenge
+            elif b"wrong" in b"".join(steps):
+                # This broker leaves the connection open after the rejection, so that the request can arrive.
+                rejection = {"error_code": ErrorCode.SASL_AUTHENTICATION_FAILED, "auth_bytes": b""}
+                broker.handlers[ApiKey.SASL_AUTHENTICATE] = lambda _: rejection
             for step in steps:
                 await client.send_bytes(step)
                 await client.receive_frame()

@@ -34,9 +34,10 @@ async def old_client(sidecar, mechanism="PLAIN"):
 
 async def is_routed(sidecar, client, to=2):
     """Returns whether a read goes to the only broker that has the newest record, instead of the client's broker."""
-    before = len(sidecar.reads(to))
+    before, expired = len(sidecar.reads(to)), len(sidecar.brokers[1].expired)
     sidecar.cluster.commit(seen_by=(to,))
-    assert await client.ask(METADATA) is not None
+    is_closed = await client.ask(METADATA) is None
+    assert len(sidecar.brokers[1].expired) - expired == is_closed, "only the client's broker ends the session"
     return len(sidecar.reads(to)) > before
 
 
