@@ -9,6 +9,6 @@ connections for its own requests.
 
 For the sidecar's own connections, read `broker_pool` first, which executes the core's actions. It passes probes to
 `probes`, and rerouted metadata reads to `channels`. Both use `connector` to open a `broker_connection`, whose errors
-are in `broker_unavailable`. `staggered` tries several addresses or servers. `idle_pause` reduces the load that an idle
-sidecar puts on the cluster.
+are in `broker_unavailable`, and whose login is renewed by `sasl_session`. `staggered` tries several addresses or
+servers. `idle_pause` reduces the load that an idle sidecar puts on the cluster.
 """

@@ -7,23 +7,20 @@ client's broker normally uses `sidecar.net.brokers.forwarding.upstream` instead.
     send, relay    send a request and pass the response to a callback; `call` and `api_versions` await the response
     close          closes the connection; `on_lost` receives the cause, whichever side has closed
 
-The connection re-authenticates before its SASL session expires (KIP-368), and queues requests meanwhile. Brokers refuse
-a re-authentication with another principal. In that case the connection switches to a new socket, and the code that uses
-the connection does not notice.
+The connection re-authenticates before its SASL session expires, and queues requests meanwhile. `sasl_session` decides
+how.
 """
 
 import asyncio
-import contextlib
 import itertools
 import logging
-import math
 import socket
 import ssl
 from collections.abc import Callable, Mapping
 from functools import lru_cache, partial
 from importlib import metadata as packages
 from types import MappingProxyType
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, cast
 
 from tidegate.codec import CodecError, encode_request
 from tidegate.codec.api_keys import ApiKey
@@ -44,7 +41,7 @@ from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import known_versions, response_table
 from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.values import HostPort
-from tidegate.runtime.unpatched import random, time
+from tidegate.runtime.unpatched import time
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.positions import has_position
@@ -56,23 +53,11 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     BrokerUnavailable,
     Cause,
     closed_error,
-    closed_in_login,
     connect_error,
-    in_time,
-    login_error,
 )
-from tidegate.sidecar.net.credentials.access import Access, ClientTls, explain_tls, open_transport, resolved_address_of
-from tidegate.sidecar.net.credentials.sasl import (
-    Credentials,
-    Login,
-    LoginClosed,
-    LoginFailed,
-    LoginPaused,
-    ReplayableLogin,
-    fetch_credentials,
-    login,
-    may_reauthenticate,
-)
+from tidegate.sidecar.net.brokers.sasl_session import SaslSession, begin_session, renew_session
+from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls, open_transport, resolved_address_of
+from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.iteration_limit import after_poll
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
 from tidegate.sidecar.net.tcp import enable_keepalive
@@ -89,8 +74,6 @@ API_VERSIONS_VERSION: Final = 3
 _CORRELATION_ID_MASK: Final = 0x7FFFFFFF
 _METADATA_WITHOUT_CREATION: Final = 4
 _LOGIN_KEYS: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
-_REAUTHENTICATE_AFTER_S_MIN: Final = 1.1
-"""Brokers reject a second authentication within one second."""
 _THROTTLE_MS_MAX: Final = 30_000
 """Longer throttle times are reduced to this value, because a client's request would time out by then."""
 _CACHED_BYTES_MAX: Final = 4096
@@ -109,21 +92,6 @@ class LongResponse(Exception):
     """Raised when a response is too large to decode. Decoding would delay the clients, which share the event loop."""
 
 
-class Session(NamedTuple):
-    """The settings that a connection needs to repeat its SASL authentication.
-
-    Attributes:
-        credentials: the credentials that `login` provided for the last authentication.
-        lifetime_ms: the session lifetime that the broker has reported; 0 if the session does not expire.
-    """
-
-    login: Login
-    credentials: Credentials | ReplayableLogin
-    timeout_ms: int
-    tls: ClientTls | None
-    lifetime_ms: int
-
-
 class BrokerConnection(asyncio.Protocol):
     """A connection to one broker, which sends requests and matches the responses to them. Use `connect` to create it.
 
@@ -135,9 +103,7 @@ class BrokerConnection(asyncio.Protocol):
         on_response_continued: called with the number of new bytes whenever more of an incomplete response arrives.
         versions: the broker's supported versions, (lowest, highest) by API key.
         position: the broker's metadata offset when the connection was opened; -1 if the broker reports none.
-        reauthenticate_after_s: the time between authentications; None if the SASL session does not expire.
-        session: the settings of the last SASL authentication; None if the connection has not authenticated.
-        session_ends_s: the time at which the SASL session expires.
+        session: the SASL session; None if the connection has not authenticated.
         round_trip_s: how long the last timed request took, such as `api_versions`. On a SASL listener, the broker does
             not queue requests before the login, so a time from before the login includes only the network's delay.
     """
@@ -151,16 +117,14 @@ class BrokerConnection(asyncio.Protocol):
         self.on_response_continued: Callable[[int], None] | None = None
         self.versions: Mapping[int, tuple[int, int]] = MappingProxyType({})
         self.position = UNKNOWN_OFFSET
-        self.reauthenticate_after_s: float | None = None
-        self.session: Session | None = None
+        self.session: SaslSession | None = None
         self._frame_bytes_max = frame_bytes_max
         self._frames = FrameReader(frame_bytes_max)
         self.client_id = client_id
         self._advice = advice
         self._api_versions_version = API_VERSIONS_VERSION
         self._on_delay: Callable[[float, bool], None] | None = None
-        self._muted_until_s = self._received_s = self.round_trip_s = self._login_s = 0.0
-        self.session_ends_s = math.inf
+        self._muted_until_s = self._received_s = self.round_trip_s = 0.0
         self._idle_check: asyncio.TimerHandle | None = None
         self._fault: BrokerUnavailable | None = None
         self._transport: asyncio.Transport | None = None
@@ -214,7 +178,7 @@ class BrokerConnection(asyncio.Protocol):
             # With TLS 1.3, a broker rejects Tidegate's certificate after the handshake has succeeded on this side.
             self._fault = BrokerUnavailable("tls", explain_tls(exc, "the broker", self._advice))
             self._cause = self._cause or "tls"
-        has_expired = time.monotonic() >= self.session_ends_s
+        has_expired = self.session is not None and self.session.left_s <= 0
         self._cause = self._cause or self._explain_first_bytes() or ("login" if has_expired else "closed")
         if self._idle_check is not None:
             self._idle_check.cancel()
@@ -498,48 +462,19 @@ class BrokerConnection(asyncio.Protocol):
         if credentials is not None:
             self._unauthenticated = False
             try:
-                await self._log_in(credentials, await _current_credentials(credentials), timeout_ms, self._tls)
+                self._use_session(await begin_session(self, credentials, timeout_ms, self._tls))
             except BaseException:
                 self.close("negotiation")
                 raise
         self.ensure_open()
 
-    async def _log_in(
-        self, source: Login, current: Credentials | ReplayableLogin, timeout_ms: int, tls: ClientTls | None
-    ) -> None:
-        own = current if isinstance(current, Credentials) else None
-        # Several brokers may share an address, and the TLS server name (SNI) then selects the broker.
-        broker = self.address, tls and tls.server_hostname
-        attempt = own.attempts.attempt(broker, own) if own and own.attempts else contextlib.nullcontext()
-        try:
-            async with in_time(timeout_ms, f"no response within {timeout_ms} ms"), attempt:
-                self.ensure_open()
-                began_s = time.monotonic()
-                if self.session is not None:
-                    self._queue_requests()
-                try:
-                    lifetime_ms = await login(self, current)
-                except BrokerUnavailable as error:
-                    if error.cause != "closed":
-                        raise
-                    raise closed_in_login(own.advice if own else None) from error
-        except (LoginFailed, LoginClosed, LoginPaused) as error:
-            raise login_error(error) from error
-        self.session = Session(source, current, timeout_ms, tls, lifetime_ms)
-        self._login_s = time.monotonic() - began_s
-        self.session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
-        self.reauthenticate_after_s = None
-        if lifetime_ms > 0 and self.is_open:
-            # The jitter keeps a broker's connections from authenticating all at once.
-            self.reauthenticate_after_s = max(
-                lifetime_ms / 1000 * random.uniform(0.75, 0.85), _REAUTHENTICATE_AFTER_S_MIN
-            )
-        self._plan_reauthentication()
+    # Re-authentication
 
-    def _plan_reauthentication(self) -> None:
-        if self.reauthenticate_after_s is not None:
+    def _use_session(self, session: SaslSession) -> None:
+        self.session = session
+        if session.renew_after_s is not None and self.is_open:
             self._reauthentication_timer = asyncio.get_running_loop().call_later(
-                self.reauthenticate_after_s, self._start_reauthentication
+                session.renew_after_s, self._start_reauthentication
             )
 
     def _start_reauthentication(self) -> None:
@@ -556,31 +491,15 @@ class BrokerConnection(asyncio.Protocol):
                 log.log(level, "re-authentication failed, the connection is closed: %s", error)
 
     async def log_in_again(self) -> None:
-        """Repeats the SASL authentication. Other requests are queued meanwhile, because brokers reject them during
-        authentication.
-
-        While logins are paused after a rejection (`LoginAttempts`), the connection stays in use, and the authentication
-        is postponed by half of the time that the SASL session has left.
+        """Repeats the SASL authentication, or postpones it (see `renew_session`).
 
         Raises:
             BrokerUnavailable: with the cause; the connection is closed.
         """
-        session = self.session
-        assert session is not None, "it has authenticated before"
+        assert self.session is not None, "it has authenticated before"
         try:
-            current = await _current_credentials(session.login)
-            self.ensure_open()
-            is_same = may_reauthenticate(session.credentials, current)
-            if successor := None if is_same else await self._open_successor(session, current):
-                await self._move_to(successor, session)
-            else:
-                await self._log_in(session.login, current, session.timeout_ms, session.tls)
+            self._use_session(await renew_session(self, self.session))
         except BrokerUnavailable as error:
-            delay_s = (self.session_ends_s - time.monotonic()) / 2
-            if error.paused_s is not None and self.is_open and _REAUTHENTICATE_AFTER_S_MIN <= delay_s < math.inf:
-                self.reauthenticate_after_s = delay_s
-                self._plan_reauthentication()
-                return
             self._fault = error
             self.close(error.cause)
             raise
@@ -588,64 +507,32 @@ class BrokerConnection(asyncio.Protocol):
         for framed, correlation_id, on_response in waiting or ():
             self._send(framed, correlation_id, on_response)
 
-    def _queue_requests(self) -> None:
+    def queue_requests(self) -> None:
+        """Queues new requests until `log_in_again` has ended, because brokers reject them during authentication."""
+        assert self.session is not None, "it has authenticated before"
         self._queued_requests = []
         if self._on_delay is not None:
-            self._on_delay((self._login_s + max(0.0, self._muted_until_s - time.monotonic())) * 1000, False)
+            self._on_delay((self.session.login_s + max(0.0, self._muted_until_s - time.monotonic())) * 1000, False)
 
-    async def _open_successor(
-        self, session: Session, current: Credentials | ReplayableLogin
-    ) -> "BrokerConnection | None":
-        """Opens a second connection to the same broker, and logs in there with the credentials ``current``. The first
-        connection stays in use meanwhile.
+    async def open_another(self, tls: ClientTls | None, timeout_ms: int) -> "BrokerConnection":
+        """Opens a second connection to the same address, without a login. Raises `BrokerUnavailable` if that fails."""
+        host, port, bytes_max = self.address.host, self.address.port, self._frame_bytes_max
+        return await connect(host, port, credentials=None, timeout_ms=timeout_ms, frame_bytes_max=bytes_max, tls=tls)
 
-        Returns:
-            The new connection, or None if it has failed for another reason than a rejected login. The caller then
-            re-authenticates on the present connection, because the broker may map both credentials to one principal.
+    def take_socket_of(self, successor: "BrokerConnection") -> None:
+        """Closes this connection's socket, and continues on the socket of ``successor``. Call this only when no request
+        is in flight.
+
+        Raises:
+            BrokerUnavailable: one of the two connections is closed.
         """
-        tls = session.tls
-        if tls is not None and isinstance(session.login, Access):
-            tls = session.login.tls(tls.server_hostname)  # A reload may have replaced the certificates.
-        try:
-            return await connect(
-                self.address.host,
-                self.address.port,
-                credentials=current,
-                timeout_ms=session.timeout_ms,
-                frame_bytes_max=self._frame_bytes_max,
-                tls=tls,
-            )
-        except BrokerUnavailable as error:
-            if error.cause == "login":
-                raise
-        return None
-
-    async def _move_to(self, successor: "BrokerConnection", session: Session) -> None:
-        """Replaces this connection's socket and SASL session with those of ``successor``, a newly opened connection to
-        the same broker.
-
-        Before the switch, one last request is sent on the old socket. The response to the last request comes after all
-        other responses. It also confirms that the broker has not restarted since the old socket was opened; the user of
-        this connection would not notice that restart otherwise. The request is SaslHandshake, which is allowed even
-        after the SASL session has expired.
-        """
-        assert successor.session is not None, "it has authenticated"
-        self._queue_requests()
-        try:
-            async with in_time(session.timeout_ms):
-                await self.response_to(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": session.credentials.mechanism})
-            self.ensure_open()
-            successor.ensure_open()
-        except BaseException:
-            successor.close()
-            raise
+        self.ensure_open()
+        successor.ensure_open()
         assert self._transport is not None, "it is open"
         self._transport.set_protocol(asyncio.Protocol())
         self._transport.abort()
         successor.hand_over(self)
-        self.session, self._muted_until_s = successor.session._replace(login=session.login), successor._muted_until_s
-        self.session_ends_s, self.reauthenticate_after_s = successor.session_ends_s, successor.reauthenticate_after_s
-        self._plan_reauthentication()
+        self._muted_until_s = successor._muted_until_s
 
     def _cancel_reauthentication(self) -> None:
         if self._reauthentication_timer is not None:
@@ -724,13 +611,6 @@ def _call_after_poll_if_late(callback: Callable[[], None], late_s: float) -> Non
         after_poll(callback)
     else:
         callback()
-
-
-async def _current_credentials(credentials: Login) -> Credentials | ReplayableLogin:
-    try:
-        return await fetch_credentials(credentials)
-    except LoginFailed as error:
-        raise login_error(error) from error
 
 
 @lru_cache(maxsize=8)

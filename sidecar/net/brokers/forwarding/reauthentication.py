@@ -11,6 +11,7 @@ an idle connection.
 
 import asyncio
 import math
+from dataclasses import replace
 from typing import Final
 
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -35,12 +36,11 @@ class Reauthentication:
     def __init__(self, relay: Relay, first: BrokerConnection) -> None:
         self._relay = relay
         assert first.session is not None, "it has authenticated"
-        self._session = first.session._replace(timeout_ms=TIMEOUT_MS)
-        self._session_ends_s = first.session_ends_s
+        self._session = replace(first.session, timeout_ms=TIMEOUT_MS)
         self._address, self._versions = first.address, first.versions
         self._timer: asyncio.TimerHandle | None = None
         self._responses_due_s = math.inf
-        self._hold_after(first.reauthenticate_after_s)
+        self._plan_hold()
 
     def cancel(self) -> None:
         """Cancels the timer for the next re-authentication. Call this when the connection has ended."""
@@ -78,16 +78,15 @@ class Reauthentication:
         """
         borrower = BrokerConnection(self._address, self._relay.frame_bytes_max)
         borrower.versions, borrower.session = self._versions, self._session
-        borrower.session_ends_s = self._session_ends_s
         borrower.on_lost = lambda _cause: owner.connection_lost(None)
         transport.set_protocol(borrower)
         borrower.connection_made(transport)
         await borrower.log_in_again()
         borrower.ensure_open()
-        self._session, self._session_ends_s = borrower.session, borrower.session_ends_s
-        self._hold_after(borrower.reauthenticate_after_s)
+        self._session = borrower.session
+        self._plan_hold()
         borrower.hand_over(owner)
 
-    def _hold_after(self, delay_s: float | None) -> None:
-        if delay_s is not None:
+    def _plan_hold(self) -> None:
+        if (delay_s := self._session.renew_after_s) is not None:
             self._timer = asyncio.get_running_loop().call_later(delay_s, self._relay.hold)

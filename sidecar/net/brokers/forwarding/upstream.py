@@ -468,7 +468,7 @@ class Upstream(asyncio.Protocol):
             advice=self._driver.advice,
         )
         connection.hand_over(self)
-        if connection.reauthenticate_after_s is not None and not self._side.ended:
+        if connection.session is not None and connection.session.renew_after_s is not None and not self._side.ended:
             self._session = Reauthentication(self._relay, connection)
 
     def reauthenticate(self) -> None:

@@ -14,13 +14,13 @@ from tests.support.sidecar_app import serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers import broker_connection
+from tidegate.sidecar.net.brokers import sasl_session
 
 
 @pytest.fixture
 async def at(tmp_path, monkeypatch):
     """A client whose session lasts 20 ms."""
-    monkeypatch.setattr(broker_connection, "_REAUTHENTICATE_AFTER_S_MIN", 0.0)
+    monkeypatch.setattr(sasl_session, "_RENEW_AFTER_S_MIN", 0.0)
     (tmp_path / "password").write_text("secret")
     login = {"mechanism": "PLAIN", "username": "tidegate", "password_file": str(tmp_path / "password")}
     section = {"security": {"protocol": "SASL_PLAINTEXT", "sasl": login}}

@@ -9,7 +9,7 @@ import pytest
 from tests.support.simulated_time import elapsed_s, skip_to
 from tests.unit.sidecar.net.brokers.network import Network
 from tidegate.sidecar.net import driver
-from tidegate.sidecar.net.brokers import broker_connection, connector
+from tidegate.sidecar.net.brokers import broker_connection, connector, sasl_session
 from tidegate.sidecar.net.brokers.addresses import resolver
 from tidegate.sidecar.net.brokers.commands import cluster_client, waiter
 from tidegate.sidecar.net.brokers.discovery import discovery
@@ -31,12 +31,12 @@ def network(monkeypatch):
         monkeypatch.setattr(asyncio.SelectorEventLoop, name, getattr(found, name))
     monkeypatch.setattr(resolver, "getaddrinfo", lambda host: found.getaddrinfo(host, 0))
     clock = SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time())
-    for module in (broker_connection, broker_probe, connector, reachability, waiter):
+    for module in (broker_connection, broker_probe, connector, reachability, sasl_session, waiter):
         monkeypatch.setattr(module, "time", clock)
     for module in (cluster_client, driver):
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=_a_little_later))
     dice = SimpleNamespace(random=lambda: found.chance, uniform=lambda low, high: low + (high - low) * found.chance)
-    for module in (broker_connection, broker_probe, discovery):
+    for module in (broker_probe, discovery, sasl_session):
         monkeypatch.setattr(module, "random", dice)
     sockets = SimpleNamespace(**vars(socket) | {"socket": found.socket})
     for module in (broker_connection, reachability, upstream):

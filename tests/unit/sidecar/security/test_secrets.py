@@ -23,7 +23,7 @@ from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context, server_context
 from tidegate.sidecar import logs
 from tidegate.sidecar.core.cluster.actions import ResetProbe
-from tidegate.sidecar.net.brokers import broker_connection
+from tidegate.sidecar.net.brokers import sasl_session
 from tidegate.sidecar.net.credentials.sasl import ReplayableLogin, login
 
 OWN, KEY, ADMIN, CLIENT, WRONG, BEARER = (
@@ -84,7 +84,7 @@ async def test_no_secret_is_ever_shown(
             raise RuntimeError(BUG)
         return await login(connection, credentials)
 
-    monkeypatch.setattr(broker_connection, "login", breaks)
+    monkeypatch.setattr(sasl_session, "login", breaks)
     async with FakeCluster(2, tls=tls, sasl=sasl) as cluster:
         section = {"security": security, "probe": FAST}
         async with serving(

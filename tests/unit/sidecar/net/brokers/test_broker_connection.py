@@ -31,7 +31,7 @@ from tidegate.codec.headers import (
 from tidegate.codec.registry import known_versions
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.admin.counters import CAUSES
-from tidegate.sidecar.net.brokers import broker_connection
+from tidegate.sidecar.net.brokers import broker_connection, sasl_session
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, LongResponse, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed
@@ -365,7 +365,7 @@ async def test_a_refused_login_ends_the_connection(broker: FakeBroker) -> None:
 @pytest.mark.row("5.3")
 @pytest.mark.row("5.4")
 async def test_requests_wait_while_a_login_is_renewed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(broker_connection, "_REAUTHENTICATE_AFTER_S_MIN", 0.05)
+    monkeypatch.setattr(sasl_session, "_RENEW_AFTER_S_MIN", 0.05)
     sasl = FakeSasl(passwords={"alice": "old"}, lifetime_ms=50)
     async with FakeCluster(sasl=sasl) as cluster:
         broker = cluster.brokers[1]
@@ -398,7 +398,7 @@ async def test_requests_wait_while_a_login_is_renewed(monkeypatch: pytest.Monkey
 async def test_a_login_that_cannot_be_renewed_ends_the_connection(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(broker_connection, "_REAUTHENTICATE_AFTER_S_MIN", 0.05)
+    monkeypatch.setattr(sasl_session, "_RENEW_AFTER_S_MIN", 0.05)
     sasl = FakeSasl(passwords={"alice": "old"}, lifetime_ms=50)
     async with FakeCluster(sasl=sasl) as cluster:
         lost: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -793,7 +793,7 @@ async def test_a_session_is_renewed_after_75_to_85_percent_but_not_within_a_seco
 ):
     network.chance = chance
     it = await logged_in(network, lifetime_ms)
-    assert it.connection.reauthenticate_after_s == pytest.approx(after_s)
+    assert it.connection.session.renew_after_s == pytest.approx(after_s)
     await wait(2.5 * (after_s or 1000))
     assert logins(it.broker) == [1] * (3 if after_s else 1)
 
@@ -803,7 +803,7 @@ async def test_a_session_that_no_longer_expires_is_not_renewed_again(network):
     it = await logged_in(network)
     it.sasl.lifetime_ms = 0
     await wait(100)
-    assert (logins(it.broker), it.connection.reauthenticate_after_s) == ([1, 1], None)
+    assert (logins(it.broker), it.connection.session.renew_after_s) == ([1, 1], None)
     it.broker.hang_up(1)
     await settle()
     assert it.lost == [("closed", 100)]

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from concurrent.futures import Future
+from dataclasses import replace
 
 import pytest
 
@@ -17,6 +18,7 @@ from tests.unit.sidecar.net.simulated_sidecar import FETCH, simulated
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity, Ssl
 from tidegate.config.tls import server_context
+from tidegate.sidecar.net.brokers import sasl_session
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.credentials import secret_file
@@ -100,14 +102,14 @@ async def test_requests_keep_their_order_across_the_move(session):
 
 async def test_the_loss_of_the_old_socket_is_not_hidden(session):
     """The broker may have restarted, and then the owner must discard its position."""
-    connection, successor = session.connection, session.connection._open_successor
+    connection, open_another = session.connection, session.connection.open_another
 
     async def with_a_restart(*arguments):
-        found = await successor(*arguments)
+        found = await open_another(*arguments)
         connection._transport.write(b"\0\0\0\1?")  # The broker closes a connection that sends this.
         return found
 
-    connection._open_successor = with_a_restart
+    connection.open_another = with_a_restart
     await session.renew(OTHER)
     await until(lambda: session.lost)
     assert session.lost == ["closed"]
@@ -151,11 +153,12 @@ async def test_neither_readiness_nor_a_client_notices(network, tmp_path, monkeyp
         assert [record.message for record in caplog.records if record.levelname == "WARNING"] == []
 
 
-async def test_an_old_socket_that_does_not_respond_ends_the_connection(session):
-    connection, move_to = session.connection, session.connection._move_to
+async def test_an_old_socket_that_does_not_respond_ends_the_connection(session, monkeypatch):
+    connection = session.connection
     session.broker.handlers[ApiKey.METADATA] = lambda _: asyncio.Event().wait()
     connection.send(ApiKey.METADATA, 12, NO_TOPICS, lambda _: None)
-    connection._move_to = lambda successor, old: move_to(successor, old._replace(timeout_ms=1))
+    move = sasl_session._move
+    monkeypatch.setattr(sasl_session, "_move", lambda own, old, *new: move(own, replace(old, timeout_ms=1), *new))
     await session.renew(OTHER)
     await until(lambda: session.lost)
     assert session.lost == ["timeout"]
