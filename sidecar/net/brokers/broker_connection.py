@@ -507,6 +507,11 @@ class BrokerConnection(asyncio.Protocol):
         for framed, correlation_id, on_response in waiting or ():
             self._send(framed, correlation_id, on_response)
 
+    @property
+    def queues_requests(self) -> bool:
+        """Whether a re-authentication has begun on this connection's socket, so that new requests are queued."""
+        return self._queued_requests is not None
+
     def queue_requests(self) -> None:
         """Queues new requests until `log_in_again` has ended, because brokers reject them during authentication."""
         assert self.session is not None, "it has authenticated before"
@@ -573,6 +578,10 @@ class BrokerConnection(asyncio.Protocol):
             return
         if waits and self._queued_requests is not None:
             self._queued_requests.append((framed, correlation_id, on_response))
+            return
+        if waits and self.session is not None and self.session.has_expired:
+            # The renewal is overdue, for example because the KDC hangs. The broker would close the connection too.
+            self.close("login")
             return
         self._waiting[correlation_id] = on_response
         self._transport.write(framed)

@@ -3,10 +3,23 @@
 A renewal normally re-authenticates *in place*, on the connection's own socket. Brokers refuse that for another
 principal. In that case the connection moves to a new socket, and the code that uses the connection does not notice.
 
+A broker closes the socket on which it rejects a login, although the session may have minutes left. So the sidecar's own
+connections first try the login on a second socket:
+
+    the login is accepted                       close the second socket, and re-authenticate in place
+    the second socket cannot be opened          re-authenticate in place
+    the login is rejected, or has no token      keep the session, and try again after half of the time that is left
+    the login is closed, or gets no response    keep the session until the last attempt
+
+The *last attempt* comes just before the session ends, and is made in place. Further closed logins would start a pause
+(`LoginAttempts`), which could prevent the last attempt. For the same principal, the second socket is never kept,
+because a load balancer may have led it to another broker.
+
 The connection has the socket, the queue of requests and the timer. `credentials.sasl` has the messages of a login.
 """
 
 import contextlib
+import logging
 import math
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
@@ -30,8 +43,16 @@ from tidegate.sidecar.net.credentials.sasl import (
 if TYPE_CHECKING:
     from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 
+log = logging.getLogger("tidegate.connection")
+
 _RENEW_AFTER_S_MIN: Final = 1.1
 """Brokers reject a second authentication within one second."""
+_LAST_ATTEMPT_S: Final = 1.0
+"""The last attempt begins this long before the session ends, and earlier if logins are slow."""
+_SPARE_S_MIN: Final = 0.5
+"""With less time than this before the last attempt, a login on a second socket could hardly finish."""
+_TIMER_S: Final = 0.001
+"""A timer can expire this much too early."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +65,7 @@ class SaslSession:
         login_s: how long the login took.
         ends_s: the earliest time at which the session can expire.
         renew_after_s: the delay before the next attempt to renew the session; None if the session does not expire.
+        is_postponed: an attempt to renew the session has failed.
     """
 
     login: Login
@@ -54,11 +76,32 @@ class SaslSession:
     login_s: float
     ends_s: float
     renew_after_s: float | None
+    is_postponed: bool = False
+
+    @property
+    def is_own(self) -> bool:
+        """Whether the sidecar has logged in for itself, and neither for a client nor with a client's login."""
+        return isinstance(self.credentials, Credentials) and not self.credentials.is_for_client
 
     @property
     def left_s(self) -> float:
         """How long the session lasts at least."""
         return self.ends_s - time.monotonic()
+
+    @property
+    def has_expired(self) -> bool:
+        """Whether the session has certainly expired. A broker counts the lifetime from the end of the login."""
+        return self.left_s + self.login_s < 0
+
+    @property
+    def spare_s(self) -> float:
+        """The time until the last attempt, which may have to wait for the login of another connection."""
+        return max(0.0, self.left_s - _LAST_ATTEMPT_S - 2 * self.login_s)
+
+    @property
+    def needs_second_socket(self) -> bool:
+        """Whether a renewal that begins now must not risk the session by logging in in place first."""
+        return self.is_own and _SPARE_S_MIN < self.spare_s < math.inf
 
 
 async def begin_session(
@@ -72,50 +115,90 @@ async def renew_session(connection: "BrokerConnection", session: SaslSession) ->
     """Makes one attempt to renew a session, and returns the session that the connection has afterwards. The caller must
     then send the requests that the connection has queued.
 
-    While logins are paused after a rejection (`LoginAttempts`), the renewal is postponed by half of the time that the
-    session has left.
-
     Raises:
         BrokerUnavailable: with the cause. The caller must close the connection.
     """
+    is_last_attempt = not session.needs_second_socket
     try:
-        current = await _current_credentials(session.login)
-        connection.ensure_open()
-        is_same = may_reauthenticate(session.credentials, current)
-        if successor := None if is_same else await _open_successor(connection, session, current):
-            return await _move(connection, session, *successor)
-        return await _log_in(connection, session.login, current, session.timeout_ms, session.tls)
+        renewed = await _renew(connection, session)
     except BrokerUnavailable as error:
+        is_intact = connection.is_open and not connection.queues_requests and session.left_s > 0
+        if not is_intact or (delay_s := _retry_delay_s(session, error, is_last_attempt=is_last_attempt)) is None:
+            raise
+        if session.is_own and not session.is_postponed:
+            text = "re-authentication at %s is postponed, and the SASL session still lasts %.0f s: %s"
+            log.warning(text, connection.address, session.left_s, error)
+        return replace(session, renew_after_s=delay_s, is_postponed=True)
+    if session.is_own and session.is_postponed:
+        log.info("the postponed re-authentication at %s has succeeded", connection.address)
+    return renewed
+
+
+def _retry_delay_s(session: SaslSession, error: BrokerUnavailable, *, is_last_attempt: bool) -> float | None:
+    """Returns the delay before the next attempt to renew a session that still works, or None if no attempt is left.
+
+    A session for a client gets another attempt only if a pause has prevented its login. So does any session after its
+    last attempt.
+    """
+    if not session.is_own:
         delay_s = session.left_s / 2
-        if error.paused_s is not None and connection.is_open and _RENEW_AFTER_S_MIN <= delay_s < math.inf:
-            return replace(session, renew_after_s=delay_s)
-        raise
+        return delay_s if error.paused_s is not None and _RENEW_AFTER_S_MIN <= delay_s < math.inf else None
+    if is_last_attempt:
+        delay_s = (error.paused_s or math.inf) + _TIMER_S
+        return delay_s if delay_s < session.left_s else None
+    spare_s = session.spare_s
+    return spare_s / 2 if error.cause == "login" and spare_s / 2 >= _RENEW_AFTER_S_MIN else spare_s
 
 
-async def _open_successor(
+async def _renew(connection: "BrokerConnection", session: SaslSession) -> SaslSession:
+    current = await _current_credentials(session.login)
+    connection.ensure_open()
+    is_same_principal = may_reauthenticate(session.credentials, current)
+    if session.needs_second_socket or not is_same_principal:
+        if (second := await _log_in_on_second_socket(connection, session, current)) is not None:
+            if not is_same_principal:
+                return await _move(connection, session, *second)
+            second[0].close()
+        if isinstance(current, Credentials) and current.context is not None:
+            # A broker takes a second login with the same Kerberos context for a replay.
+            current = await _current_credentials(current)
+    return await _log_in(connection, session.login, current, session.timeout_ms, session.tls)
+
+
+async def _log_in_on_second_socket(
     connection: "BrokerConnection", session: SaslSession, current: Credentials | ReplayableLogin
 ) -> "tuple[BrokerConnection, SaslSession] | None":
-    """Opens a second connection to the same broker, and logs in there with the credentials ``current``. The first
+    """Opens a second connection to the same address, and logs in there with the credentials ``current``. The first
     connection stays in use meanwhile.
 
     Returns:
-        The new connection and its session, or None if it has failed for another reason than a rejected login. The
-        caller then re-authenticates in place, because the broker may map both credentials to one principal.
+        The second connection and its session, or None if the caller has to re-authenticate in place without this
+        evidence. Even new credentials may work in place, because the broker may map them to the same principal.
+
+    Raises:
+        BrokerUnavailable: the login is rejected, or has failed in another way before the last attempt.
     """
     tls = session.tls
     if tls is not None and isinstance(session.login, Access):
         tls = session.login.tls(tls.server_hostname)  # A reload may have replaced the certificates.
+    can_wait = session.needs_second_socket
+    # Connecting and logging in each get at most half of the time until the last attempt.
+    timeout_ms = min(session.timeout_ms, round(session.spare_s * 1000 / 2)) if can_wait else session.timeout_ms
     try:
-        with contextlib.ExitStack() as cleanup:
-            successor = await connection.open_another(tls, session.timeout_ms)
-            cleanup.callback(successor.close)
-            renewed = await begin_session(successor, current, session.timeout_ms, tls)
-            cleanup.pop_all()
-    except BrokerUnavailable as error:
-        if error.cause == "login":
-            raise
+        second = await connection.open_another(tls, timeout_ms)
+    except BrokerUnavailable:
         return None
-    return successor, replace(renewed, login=session.login)
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(second.close)
+        connection.ensure_open()
+        try:
+            renewed = await _log_in(second, session.login, current, timeout_ms, tls)
+        except BrokerUnavailable as error:
+            if error.cause == "login" or can_wait:
+                raise
+            return None
+        cleanup.pop_all()
+    return second, replace(renewed, timeout_ms=session.timeout_ms)
 
 
 async def _move(

@@ -6,6 +6,7 @@ import logging
 import socket
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -34,7 +35,8 @@ from tidegate.sidecar.net.admin.counters import CAUSES
 from tidegate.sidecar.net.brokers import broker_connection, sasl_session
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, LongResponse, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
+from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed, ReplayableLogin
 
 TIMEOUT_MS = 60_000
 FRAME_BYTES_MAX = 1 << 16
@@ -795,7 +797,7 @@ async def test_a_session_is_renewed_after_75_to_85_percent_but_not_within_a_seco
     it = await logged_in(network, lifetime_ms)
     assert it.connection.session.renew_after_s == pytest.approx(after_s)
     await wait(2.5 * (after_s or 1000))
-    assert logins(it.broker) == [1] * (3 if after_s else 1)
+    assert logins(it.broker).count(1) == (3 if after_s else 1)
 
 
 @in_simulated_time
@@ -803,7 +805,7 @@ async def test_a_session_that_no_longer_expires_is_not_renewed_again(network):
     it = await logged_in(network)
     it.sasl.lifetime_ms = 0
     await wait(100)
-    assert (logins(it.broker), it.connection.session.renew_after_s) == ([1, 1], None)
+    assert (logins(it.broker), it.connection.session.renew_after_s) == ([1, 2, 1], None)
     it.broker.hang_up(1)
     await settle()
     assert it.lost == [("closed", 100)]
@@ -859,18 +861,24 @@ async def test_a_refused_renewal_is_logged_and_is_the_reason_that_calls_get(netw
     it.sasl.passwords.clear()
     await wait(9)
     why = "SASL PLAIN login as 'alice' failed: Authentication failed"
-    assert logged(caplog) == [(level, f"re-authentication failed, the connection is closed: {why}")]
+    assert logged(caplog) == [
+        ("WARNING", f"re-authentication at 127.0.0.1:9001 is postponed, and the SASL session still lasts 2 s: {why}"),
+        (level, f"re-authentication failed, the connection is closed: {why}"),
+    ]
     assert await failure(describe(it.connection)) == ("login", why)
 
 
+@pytest.mark.parametrize("socket", ["second", "own"])
 @in_simulated_time
-async def test_a_renewal_that_our_own_close_interrupts_is_not_logged(network, caplog):
+async def test_a_renewal_that_our_own_close_interrupts_is_not_logged(network, caplog, socket):
     it = await logged_in(network)
     ignore(it.broker, ApiKey.SASL_HANDSHAKE)
-    await wait(9)
+    it.broker.connections_max = 1 if socket == "own" else None
+    await wait(8.25)
+    assert it.broker.asked[-1].connection == (1 if socket == "own" else 2)
     it.connection.close()
-    await settle()
-    assert logged(caplog) == []
+    await wait(1)
+    assert (logged(caplog), network.open_wires) == ([], [])
 
 
 @in_simulated_time
@@ -895,10 +903,10 @@ async def test_another_principal_moves_the_connection_unnoticed_after_all_respon
     await wait(13.5)
     assert logins(it.broker) == [1, 2]
     await wait(1)
-    assert (logins(it.broker), it.lost) == ([1, 2, 2], []), "the new session has its own lifetime"
+    assert (logins(it.broker), it.lost) == ([1, 2, 3, 2], []), "the new session has its own lifetime"
     it.login.current = lambda: ALICE
     await wait(16)
-    assert logins(it.broker) == [1, 2, 2, 3]
+    assert logins(it.broker) == [1, 2, 3, 2, 4]
 
 
 @pytest.mark.parametrize("ends", ["old socket", "new socket", "timeout"])
@@ -922,7 +930,7 @@ async def test_a_new_principal_that_is_refused_is_not_tried_on_the_old_socket(ne
     it = await logged_in(network)
     it.login.current = lambda: Credentials(mechanism="PLAIN", username="bob", password="wrong")
     await wait(9)
-    assert (logins(it.broker), it.lost) == ([1, 2], [("login", 8)])
+    assert (logins(it.broker), it.lost) == ([1, 2, 3], [("login", 9)])
 
 
 @in_simulated_time
@@ -951,3 +959,89 @@ async def test_a_relayed_request_waits_for_the_renewal_and_so_does_the_check_for
     it.connection.send_api_versions(lambda response: None)
     await wait(2)
     assert [each.api_key for each in it.broker.asked[-2:]] == [ApiKey.SASL_AUTHENTICATE, ApiKey.API_VERSIONS]
+
+
+@pytest.mark.logs("is postponed, and the SASL session still lasts")
+@in_simulated_time
+async def test_a_rejected_renewal_is_retried_ever_sooner_and_warned_of_once(network, caplog):
+    caplog.set_level(logging.INFO)
+    it = await logged_in(network, 85_000)
+    attempts_s = []
+    it.broker.on_login = lambda message: attempts_s.append(elapsed_s())
+    it.sasl.passwords.clear()
+    await wait(83)
+    assert (await describe(it.connection))["brokers"]
+    it.sasl.passwords["alice"] = "secret"
+    await wait(10)
+    assert (attempts_s, logins(it.broker), it.lost) == ([68, 76, 80, 82, 84], [1, 2, 3, 4, 5, 1], [])
+    why = "SASL PLAIN login as 'alice' failed: Authentication failed"
+    assert logged(caplog) == [
+        ("WARNING", f"re-authentication at 127.0.0.1:9001 is postponed, and the SASL session still lasts 17 s: {why}"),
+        ("INFO", "the postponed re-authentication at 127.0.0.1:9001 has succeeded"),
+    ]
+    assert len(network.open_wires) == 1
+
+
+@pytest.mark.parametrize(("back_s", "lost"), [(83, []), (90, [("login", 84)])])
+@in_simulated_time
+async def test_without_a_token_the_session_is_kept_while_it_lasts(network, back_s, lost):
+    async def refresh():
+        if elapsed_s() < back_s:
+            raise LoginFailed("there is no token")
+
+    it = await logged_in(network, 85_000)
+    it.login.refresh = refresh
+    await wait(100)
+    assert (it.lost, it.broker.accepted) == (lost, 1)
+
+
+@in_simulated_time
+async def test_nothing_is_sent_on_a_session_that_has_expired_while_its_issuer_hangs(network):
+    it = await logged_in(network)
+    it.login.refresh = lambda: asyncio.sleep(60)
+    await wait(9.9)
+    assert (await describe(it.connection))["brokers"]
+    await wait(0.2)
+    assert await failure(describe(it.connection)) == ("login", "the session has expired")
+    assert it.broker.expired == []
+
+
+@in_simulated_time
+async def test_a_slow_login_does_not_shorten_the_session(network):
+    broker = (await network.cluster(sasl=FakeSasl(passwords={"alice": "secret"}, lifetime_ms=10_000))).brokers[1]
+    broker.handlers[ApiKey.SASL_HANDSHAKE] = lambda request: asyncio.sleep(3, {})
+    broker.handlers[ApiKey.SASL_AUTHENTICATE] = lambda request: {"session_lifetime_ms": 10_000}
+    connection = await open_to(broker.address, credentials=ALICE)
+    await wait(7.5)
+    assert await connection.api_versions()
+
+
+@pytest.mark.parametrize(
+    "login",
+    [replace(ALICE, is_for_client=True), ReplayableLogin(mechanism="PLAIN", message=b"\0alice\0secret")],
+    ids=["for a client", "a client's login"],
+)
+@in_simulated_time
+async def test_a_session_for_a_client_is_renewed_only_in_place(network, login):
+    sasl = FakeSasl(passwords={"alice": "secret"}, lifetime_ms=100_000)
+    broker, lost = (await network.cluster(sasl=sasl)).brokers[1], []
+    await open_to(broker.address, credentials=login, on_lost=lambda cause: lost.append((cause, elapsed_s())))
+    await wait(90)
+    sasl.passwords.clear()
+    await wait(90)
+    assert (logins(broker), lost) == ([1, 1, 1], [("login", 160)])
+
+
+@pytest.mark.parametrize(("pause_ends_s", "lost"), [(9.5, []), (10.5, [("login", 9)])])
+@in_simulated_time
+async def test_the_last_attempt_waits_for_a_pause_that_ends_within_the_session(network, pause_ends_s, lost):
+    it = await logged_in(network)
+    paused = replace(ALICE, attempts=LoginAttempts())
+    it.login.current = lambda: paused
+    (await open_to(it.broker.address, credentials=paused)).close()
+    await wait(pause_ends_s - 5)
+    it.sasl.passwords.clear()
+    await failure(open_to(it.broker.address, credentials=paused))
+    it.sasl.passwords["alice"] = "secret"
+    await wait(10)
+    assert it.lost == lost

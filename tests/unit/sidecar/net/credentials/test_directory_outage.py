@@ -1,4 +1,4 @@
-"""A short outage of the password directory costs only seconds of protection, in simulated time."""
+"""A short outage of the password directory costs no protection, or only seconds of it, in simulated time."""
 
 import asyncio
 import contextlib
@@ -6,8 +6,9 @@ from functools import partial
 
 import pytest
 
+from tests.support.fake_broker import HangUp
 from tests.support.simulated_time import elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.brokers.network import wait
+from tests.unit.sidecar.net.brokers.network import SILENCE, wait
 from tests.unit.sidecar.net.credentials.directory import OLD, Directory, is_healthy, logged_in, restart, seconds_until
 from tests.unit.sidecar.net.simulated_sidecar import CREATE, METADATA, KafkaClient, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
@@ -63,9 +64,111 @@ async def is_stale(connect):
     return late["topics"] != recent["topics"]
 
 
-def begin_outage(directory):
+def begin_outage(directory, duration_s=OUTAGE_S):
     directory.valid = set()
-    asyncio.get_running_loop().call_later(OUTAGE_S, directory.valid.add, OLD)
+    asyncio.get_running_loop().call_later(duration_s, directory.valid.add, OLD)
+
+
+async def stays_healthy(sidecar, duration_s):
+    """Returns whether the guarantee is `full` throughout this time, and the sidecar loses none of its sessions."""
+    ends_s, failures = elapsed_s() + duration_s, sum(sidecar.counters.probe_failures.values())
+    while elapsed_s() < ends_s and is_healthy(sidecar):
+        await wait(0.25)
+    has_expired = any(broker.expired for broker in sidecar.brokers.values())
+    return is_healthy(sidecar) and not has_expired and sum(sidecar.counters.probe_failures.values()) == failures
+
+
+def probe_sockets(sidecar):
+    pool = sidecar.app.driver.broker_pool
+    return [pool.broker(node_id).probe_connection._transport for node_id in sidecar.brokers]
+
+
+@pytest.mark.parametrize("closes", [False, True], ids=["error", "close"])
+@pytest.mark.parametrize(
+    ("lifetime_s", "outage_s"), [(60, 3), pytest.param(3600, 180, marks=pytest.mark.ci)], ids=["a minute", "an hour"]
+)
+@in_simulated_time
+async def test_an_outage_at_the_renewal_leaves_the_guarantee_full(network, lifetime_s, outage_s, closes):
+    async with beside_a_late_broker(network, lifetime_s * 1000) as sidecar:
+        directory = Directory(sidecar)
+        directory.closes = closes
+        await wait(0.8 * lifetime_s - 0.5)
+        sockets = probe_sockets(sidecar)
+        begin_outage(directory, outage_s)
+        assert await stays_healthy(sidecar, 1)
+        assert directory.rejected_s
+        assert await is_stale(partial(connect_directly, sidecar))
+        assert not await is_stale(sidecar.connect)
+        assert await stays_healthy(sidecar, 0.21 * lifetime_s + 5)
+        assert probe_sockets(sidecar) == sockets
+        assert not await is_stale(sidecar.connect)
+
+
+@pytest.mark.ci
+@in_simulated_time
+async def test_a_revoked_password_ends_the_guarantee_with_the_session_and_obeys_the_pauses(network):
+    async with beside_a_late_broker(network, 300_000) as sidecar:
+        directory = Directory(sidecar)
+        await wait(239)
+        directory.valid = set()
+        assert await stays_healthy(sidecar, 59)
+        await wait(2)
+        assert "the sidecar cannot log in" in str(sidecar.app.readiness().reasons)
+        assert len(directory.rejected_s) <= 6
+        assert not any(broker.expired for broker in sidecar.brokers.values())
+
+
+def spoil_new_connections(network, broker, fault):
+    """Lets only the broker's present connections work."""
+    address, known = tuple(broker.address), broker.accepted
+
+    def on_login(message):
+        if fault == "logins are closed" and broker.asked[-1].connection > known:
+            raise HangUp
+
+    broker.on_login = on_login
+    if fault == "max.connections.per.ip":
+        broker.connections_max = 0
+    elif fault == "max.connections":
+        network.listen(*address)
+    elif fault == "packets are dropped":
+        network.faults[address] = SILENCE
+    elif fault == "logins hang":
+        respond = {"error_code": 0, "mechanisms": ["PLAIN"]}
+        broker.handlers[ApiKey.SASL_HANDSHAKE] = lambda request: None if request.connection > known else respond
+
+
+@pytest.mark.parametrize(
+    "fault", ["max.connections.per.ip", "max.connections", "packets are dropped", "logins are closed", "logins hang"]
+)
+@in_simulated_time
+async def test_sessions_are_renewed_although_new_connections_fail(network, fault):
+    async with beside_a_late_broker(network, 60_000) as sidecar:
+        await wait(40)
+        for broker in sidecar.brokers.values():
+            spoil_new_connections(network, broker, fault)
+        sockets, dialled = probe_sockets(sidecar), len(network.dialled)
+        await wait(15)
+        sessions = [sidecar.app.driver.broker_pool.broker(n).probe_connection.session for n in sidecar.brokers]
+        assert all(session.left_s > 50 for session in sessions) is not fault.startswith("logins")
+        assert await stays_healthy(sidecar, 70)
+        assert (probe_sockets(sidecar), len(network.dialled) > dialled) == (sockets, True)
+
+
+@in_simulated_time
+async def test_a_balancer_that_leads_the_second_socket_to_another_broker_does_no_harm(network):
+    async with beside_a_late_broker(network, 60_000) as sidecar:
+        await wait(40)
+        late, first = (tuple(sidecar.brokers[node_id].address) for node_id in (LATE, 1))
+        accept, accepted = network.listeners[late], sidecar.brokers[1].accepted
+        network.listeners[late] = network.listeners[first]
+        sockets = probe_sockets(sidecar)
+        assert await stays_healthy(sidecar, 25)
+        assert sidecar.brokers[1].accepted >= accepted + 2
+        network.listeners[late] = accept
+        assert await is_stale(partial(connect_directly, sidecar))
+        assert not await is_stale(sidecar.connect)
+        assert probe_sockets(sidecar) == sockets
 
 
 @pytest.mark.parametrize("cause", ["sessions expire", "brokers restart"])
@@ -77,7 +180,8 @@ async def test_reads_are_protected_again_seconds_after_an_outage(network, cause)
         begin_outage(directory)
         if cause == "brokers restart":
             await restart(sidecar)
-        await wait(OUTAGE_S)
+        # Sessions of 20 s end before the pause does.
+        await wait(OUTAGE_S + 1.5)
         assert len(directory.rejected_s) == 2
         assert not is_healthy(sidecar)
         await wait(directory.rejected_s[-1] + 5.5 - elapsed_s())

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import time
 from concurrent.futures import Future
 from dataclasses import replace
 
@@ -66,11 +67,12 @@ async def session(request, tmp_path):
         connection.close()
 
 
-async def test_only_another_principal_costs_a_socket(session):
-    for token, sockets in ((FIRST, 1), (RENEWED, 1), (OTHER, 2), (OTHER, 2), ("opaque", 3)):
+async def test_only_another_principal_replaces_the_socket(session):
+    """Each renewal opens one more socket, so the numbers say which renewal has opened the socket in use."""
+    for token, socket in ((FIRST, 1), (RENEWED, 1), (OTHER, 4), (OTHER, 4), ("opaque", 6)):
         await session.renew(token)
         assert (await session.connection.call(ApiKey.METADATA, 12, NO_TOPICS))["brokers"]
-        assert (session.broker.accepted, session.lost) == (sockets, [])
+        assert (session.broker.asked[-1].connection, session.lost) == (socket, [])
         assert not session.connection._reauthentication_timer.cancelled()
 
 
@@ -115,7 +117,10 @@ async def test_the_loss_of_the_old_socket_is_not_hidden(session):
     assert session.lost == ["closed"]
 
 
-async def test_a_refused_token_ends_the_connection(session):
+async def test_a_refused_token_ends_the_connection_only_at_the_end_of_its_session(session):
+    await session.renew("wrong")
+    assert (await session.connection.call(ApiKey.METADATA, 12, NO_TOPICS))["brokers"]
+    session.connection.session = replace(session.connection.session, ends_s=time.monotonic())
     await session.renew("wrong")
     await until(lambda: session.lost)
     assert session.lost == ["login"]
