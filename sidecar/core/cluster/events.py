@@ -169,6 +169,8 @@ class HeadFailed:
         reason: Kafka's name for the error, or what happened instead of a response.
         is_fault: the request was refused in an unexpected way. Kafka refuses with error 31, or does not support the
             API.
+        login_retry_ms: set if the sidecar could not log in on its connection for DescribeQuorum. It is the delay until
+            the next login may be sent.
     """
 
     via: NodeId
@@ -176,6 +178,7 @@ class HeadFailed:
     refused: bool
     reason: str = ""
     is_fault: bool = False
+    login_retry_ms: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,6 +44,7 @@ NO_SECOND_CONNECTION: Final = (
     "DescribeQuorum needs a second connection, which the brokers close before their first response; a connection "
     "limit is probably reached: raise max.connections.per.ip"
 )
+NO_LOGIN_FOR_HEAD: Final = "the sidecar cannot log in on its connection for DescribeQuorum"
 HEAD_DENIED: Final = "CLUSTER_AUTHORIZATION_FAILED"
 _VERDICTS: Final = {
     ClusterSupport.HEAD: (
@@ -180,6 +181,8 @@ def no_head(refusals: Collection[str]) -> str:
     A reason is usually the name of the error that a broker has returned. It can also be the sidecar's own description,
     such as `NO_SECOND_CONNECTION` if the broker has closed the connection before its first response.
     """
+    if logins := sorted(reason for reason in refusals if reason.startswith(NO_LOGIN_FOR_HEAD)):
+        return logins[0]
     if others := sorted(set(refusals) - {HEAD_DENIED, NO_SECOND_CONNECTION, ""}):
         return f"DescribeQuorum fails ({'; '.join(others)}); ask whoever runs the cluster to serve it to this login"
     if NO_SECOND_CONNECTION in refusals and HEAD_DENIED not in refusals:

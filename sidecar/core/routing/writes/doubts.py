@@ -69,4 +69,4 @@ def doubt_without_checks(write: Write, broker: Broker, cluster: Cluster) -> Doub
         return Doubt.LATE
     if not broker.positions:
         return Doubt.UNCHECKED
-    return Doubt.NEEDS_HEAD if write.bound.head_promised and cluster.head_is_refused else Doubt.LATE
+    return Doubt.NEEDS_HEAD if write.bound.head_promised and cluster.head_is_denied else Doubt.LATE

@@ -125,7 +125,7 @@ class UnfoundWrite:
             doubt = doubt_without_checks(write, broker, cluster)
         elif write.bound.head_promised:
             is_hopeless = self._result_at(broker) is CheckResult.UNKNOWN and not self._was_shown
-            doubt = Doubt.NEEDS_HEAD if is_hopeless else Doubt.LATE
+            doubt = Doubt.NEEDS_HEAD if is_hopeless and cluster.head_is_denied else Doubt.LATE
         else:
             doubt = Doubt.NONE if self._result_at(broker) is CheckResult.SHOWN else Doubt.LATE
         # A write that has failed was not acknowledged, so it needs no confirmation that is impossible.

@@ -94,8 +94,8 @@ class Verdict:
             return None
         is_located = not write.bound.head_promised
         # Offsets that have never moved count as missing, but the wait's first probes may show that they have moved.
-        may_have_offsets = not cluster.has_no_offsets or (cluster.validator.stands_still and not is_located)
-        return write if may_have_offsets and (is_located or cluster.head_is_refused) else None
+        may_have_offsets = not cluster.offsets_are_hidden or (cluster.validator.stands_still and not is_located)
+        return write if may_have_offsets and (is_located or cluster.head_is_denied) else None
 
     def writes(self) -> list[Write]:
         """Returns the writes that may be unconfirmed, except those that are held."""
@@ -167,4 +167,4 @@ class Verdict:
         """
         cluster = self._cluster
         # Offsets that have never moved count as missing, but the brokers may just be stuck.
-        return cluster.head_is_refused or (cluster.has_no_offsets and not cluster.validator.stands_still)
+        return cluster.head_is_denied or (cluster.offsets_are_hidden and not cluster.validator.stands_still)

@@ -34,9 +34,10 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeDelayed,
     ProbeOpened,
 )
-from tidegate.sidecar.core.cluster.guarantee import NO_SECOND_CONNECTION
+from tidegate.sidecar.core.cluster.guarantee import NO_LOGIN_FOR_HEAD, NO_SECOND_CONNECTION
 from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
 from tidegate.sidecar.core.cluster.ids import Seq, broker_name
+from tidegate.sidecar.core.cluster.probes.head_tracker import FAULT_RETRY_MS
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry, state_in
 from tidegate.sidecar.core.messages.versions import ApiVersions
@@ -817,6 +818,7 @@ class BrokerProbe:
             return failed(refused=True, reason=error_name(ErrorCode.UNSUPPORTED_VERSION))
         if version == 0:
             return failed(refused=True, reason="version 0 does not show whether the leader is followed", is_fault=True)
+        connection = None
         try:
             connection = await self._open_quorum_connection()
             connect_ms = (time.monotonic() - ordered_s) * 1000
@@ -824,6 +826,11 @@ class BrokerProbe:
         except BrokerUnavailable as error:
             if error.is_early_close:
                 return failed(refused=True, reason=NO_SECOND_CONNECTION, is_fault=True)
+            # Some servers reject a login by closing the connection.
+            if error.cause == "login" or (error.cause == "closed" and connection is None and self.login is not None):
+                retry_ms = FAULT_RETRY_MS if error.paused_s is None else error.paused_s * 1000
+                reason = f"{NO_LOGIN_FOR_HEAD}: {error}"
+                return failed(refused=True, reason=reason, is_fault=True, login_retry_ms=retry_ms)
             return failed(refused=True, reason=CLOSED if error.cause == "closed" else str(error), is_fault=True)
         error_code = error_of(response)
         if not error_code and (quorum := QuorumDescription.from_response(response)) is not None:
