@@ -188,12 +188,15 @@ class Lifecycle:
                 merged.bound.relax_for_outage(cluster.highest_position)
 
     def reset(self) -> None:
-        """Forgets all offsets, and the expired and unapplied writes, because the metadata log was replaced."""
+        """Forgets the unapplied writes and the offsets of the others, except those of ``expired``."""
         for write in self.pending:
             write.on_reset()
-        self.expired = None
         self._unapplied.clear()
         self.unfound.reset()
+
+    def forget_expired(self) -> None:
+        """Forgets the expired writes, because no broker will report an offset that could be compared with theirs."""
+        self.expired = None
 
 
 def _move(write: Write, state: State) -> Write:

@@ -15,6 +15,8 @@ have given that name. If one is the id of the new topic, the broker would have r
 
 The sidecar never starts or continues a refusal whose end it could not notice, for example at a broker that reports no
 metadata offset. So it also forwards the records while it cannot probe a broker that answers clients (`gives_up`).
+A broker that rejects the sidecar's login cannot be probed either. Its deletions are kept, so that the refusal resumes
+with the login.
 """
 
 from collections import OrderedDict
@@ -90,13 +92,18 @@ class OldLogs:
 
         That is so if the broker has answered clients for ``wait_timeout_ms`` while it could not be probed, and also
         after the latest deletion. A paused broker does not qualify. When it resumes, it reads the waiting records
-        before it applies the deletion.
+        before it applies the deletion. Probes do not help either while a failed login hides the deletions' offsets.
         """
         broker, answers = self._cluster.view.brokers.get(node_id), self._cluster.answers[node_id]
-        if broker is not None and broker.up:
+        if broker is not None and _can_be_probed(broker) and not self._offsets_await_head(node_id):
             return False
         has_answered_since = answers.last_ms > self._topics_at(node_id).answered_ms
         return has_answered_since and answers.duration_ms(now_ms) >= self._purgatory.settings.wait_timeout_ms
+
+    def _offsets_await_head(self, node_id: NodeId) -> bool:
+        """Returns whether the offsets of all of a broker's deletions are unknown, and DescribeQuorum fails."""
+        oldest = next(iter(self._topics_at(node_id).deletions), None)
+        return oldest is not None and bool(oldest.bound.head_promised) and self._cluster.head_is_refused
 
     def seems_healthy(self, node_id: NodeId, now_ms: float) -> bool:
         """Returns whether nothing suggests that a broker is late, although some of its topics are `refused`.
@@ -260,7 +267,7 @@ class OldLogs:
         """Forgets the deletions that a broker has applied. If a deletion has only become visible there, the broker is
         probed until it reports a later record.
         """
-        if broker.up != before.up:
+        if _can_be_probed(broker) != _can_be_probed(before):
             # For `gives_up`, only the answers since the probe has failed count.
             self._cluster.answers[broker.node_id].expect(-inf)
         self.review(broker.node_id)
@@ -291,7 +298,7 @@ class OldLogs:
         return Awaited(Probes(brokers=node_ids, is_relaxed=True), next_probe=node_ids)
 
     def reset(self) -> None:
-        """Forgets all deletions, because their offsets belong to a metadata log that was replaced."""
+        """Forgets all deletions, because the metadata log was replaced, or the brokers hide their offsets."""
         self._unapplied.clear()
         self._held.clear()
         self._unacknowledged.clear()
@@ -314,7 +321,7 @@ class OldLogs:
         if self._hides_offset(broker):
             return True
         if bound.head_promised:
-            return deletion.is_acknowledged and self._lacks_head
+            return deletion.is_acknowledged and (self._cluster.head_is_denied or self._cluster.head_tracker.is_outage)
         if not bound.is_shown_by(broker):
             return False
         # Without the log head, the sidecar cannot tell whether a later record will ever confirm the deletion.
@@ -324,7 +331,9 @@ class OldLogs:
         return self._is_prompt(deletion, self._purgatory.turn.now_ms) and not self._may_be_recreated(deletion)
 
     def _hides_offset(self, broker: Broker) -> bool:
-        return self._cluster.has_no_offsets or not broker.positions
+        """Returns whether the broker's metadata offset is unknown, and no later login would show it."""
+        cluster = self._cluster
+        return cluster.offsets_are_hidden or not (broker.positions or cluster.offset_awaits_login(broker.node_id))
 
     @property
     def _lacks_head(self) -> bool:
@@ -349,6 +358,10 @@ class _Probing(DelayedOperation):
 
     def on_expiration(self) -> None:
         self._purgatory.remove(self)
+
+
+def _can_be_probed(broker: Broker) -> bool:
+    return broker.up and broker.positions
 
 
 def _remember(latest: OrderedDict[_Key, _Value], key: _Key, value: _Value) -> None:

@@ -11,8 +11,15 @@ import pytest
 from tests.support import fake_broker
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import delay, logged, wait
+from tests.unit.sidecar.net.credentials.directory import (
+    Directory,
+    cut_own_connections,
+    is_healthy,
+    logged_in,
+    seconds_until,
+)
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.simulated_sidecar import simulated
+from tests.unit.sidecar.net.simulated_sidecar import simulated, with_logins
 from tests.unit.sidecar.net.topic_logs import LEADER, TopicLogs, api_versions, create, delete, errors, produce
 from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
@@ -765,3 +772,130 @@ async def test_a_deletion_whose_response_is_too_large_to_read_is_counted(network
         scene.topics.stuck.add(LEADER)
         await scene.admin.ask(delete("orders", *(f"{number:0240}" for number in range(1100))))
         assert (await scene.send("payments"), scene.unproven) == ({"payments": ACCEPTED}, 1)
+
+
+@asynccontextmanager
+async def running_with_logins(network, *, reports_offsets=True, **consistency):
+    """Like `running`, but the clients log in as bob, and the scene has a `Directory` for the sidecar's password."""
+    logins = with_logins()
+    logins["cluster"] |= FEW_PROBES
+    create_cluster = network.cluster
+
+    async def cluster(*arguments, **options):
+        found = await create_cluster(*arguments, **options)
+        if not reports_offsets:
+            # With ZooKeeper, the field has a number that is no offset.
+            del found.brokers[LEADER].versions[ApiKey.DESCRIBE_QUORUM]
+        return found
+
+    network.cluster = cluster
+    async with simulated(network, consistency=consistency, **logins) as sidecar:
+        topics = TopicLogs(sidecar, "orders", "payments")
+        await wait(1)
+        scene = Scene(sidecar, topics, await sidecar.connect(1), await sidecar.connect(LEADER))
+        scene.directory = Directory(sidecar)
+        for client in (scene.admin, scene.producer):
+            await client.log_in("bob")
+        yield scene
+
+
+async def reject_logins(scene, node_ids):
+    scene.directory.rejecting = set(node_ids)
+    await cut_own_connections(scene.sidecar, *node_ids)
+    await wait(1)
+    assert logged_in(scene.sidecar).isdisjoint(node_ids)
+
+
+async def accept_logins(scene):
+    scene.directory.rejecting = set()
+    await seconds_until(partial(is_healthy, scene.sidecar))
+
+
+REJECTING = pytest.mark.parametrize("rejecting", [(LEADER,), (1, LEADER)], ids=["the leader", "all brokers"])
+
+
+@REJECTING
+@pytest.mark.parametrize("is_deleted_first", [True, False], ids=["deleted before", "deleted during"])
+@in_simulated_time
+async def test_the_refusal_resumes_with_the_sidecars_login(network, rejecting, is_deleted_first, caplog):
+    async with running_with_logins(network) as scene:
+        if is_deleted_first:
+            await scene.recreate()
+        await reject_logins(scene, rejecting)
+        if not is_deleted_first:
+            await scene.recreate()
+        assert await scene.keep_sending("orders", 2.5) == REFUSED
+        await scene.keep_sending("orders", 1)
+        assert await scene.keep_sending("orders", 18, pause_s=1) == ACCEPTED
+        lost = len(scene.topics.records[scene.old_id])
+        assert scene.unproven == lost
+        assert "the broker answers clients, but the sidecar cannot probe it" in caplog.text
+        await accept_logins(scene)
+        assert await scene.keep_sending("orders", 10, pause_s=1) == REFUSED
+        scene.topics.recover()
+        await scene.retry_until_accepted(within_s=1)
+        assert len(scene.topics.records[scene.old_id]) == lost
+
+
+@REJECTING
+@in_simulated_time
+async def test_a_healthy_broker_refuses_a_topic_that_was_reset_without_a_login_only_briefly(network, rejecting):
+    async with running_with_logins(network) as scene:
+        await reject_logins(scene, rejecting)
+        await scene.recreate(stuck=False)
+        assert await scene.send("payments") == {"payments": ACCEPTED}
+        await scene.retry_until_accepted(within_s=3.5)
+        await accept_logins(scene)
+        scene.topics.stored("orders").clear()
+        await scene.retry_until_accepted(within_s=1)
+        await wait(1)
+        await scene.send("payments")
+        assert await scene.count_inspected() == 0
+
+
+@REJECTING
+@in_simulated_time
+async def test_a_rejected_login_starts_no_refusal_at_a_broker_that_has_never_reported_an_offset(network, rejecting):
+    async with running_with_logins(network, reports_offsets=False) as scene:
+        await reject_logins(scene, rejecting)
+        await scene.recreate(stuck=False)
+        assert (await scene.send("orders"), scene.unproven) == ({"orders": ACCEPTED}, 0)
+
+
+@pytest.mark.parametrize("is_stuck", [True, False])
+@in_simulated_time
+async def test_a_deletion_waits_for_the_log_head_while_only_its_connection_cannot_log_in(network, is_stuck):
+    async with running_with_logins(network) as scene:
+        await reject_logins(scene, (1, LEADER))
+        await scene.recreate(stuck=is_stuck)
+        check = {node_id: broker.on_login for node_id, broker in scene.sidecar.brokers.items()}
+
+        def admit_only_probes(node_id, message):
+            has_probe = scene.sidecar.app.driver.broker_pool.broker(node_id).probed_address is not None
+            scene.directory.rejecting = {node_id} if has_probe else set()
+            check[node_id](message)
+
+        for node_id, broker in scene.sidecar.brokers.items():
+            broker.on_login = partial(admit_only_probes, node_id)
+        await seconds_until(lambda: logged_in(scene.sidecar) == {1, LEADER})
+        await scene.keep_sending("orders", 4)
+        assert "connection for DescribeQuorum" in scene.sidecar.app.readiness().reasons[0]
+        assert (await scene.send("orders"), scene.unproven > 0) == ({"orders": ACCEPTED}, True)
+        for node_id, broker in scene.sidecar.brokers.items():
+            broker.on_login = check[node_id]
+        await accept_logins(scene)
+        await wait(1)
+        assert await scene.send("orders") == {"orders": REFUSED if is_stuck else ACCEPTED}
+
+
+@in_simulated_time
+async def test_a_topic_is_not_recreated_at_once_because_an_outage_came_after_its_deletion(network):
+    async with running_with_logins(network, write_barrier="on_use") as scene:
+        scene.topics.stuck.add(LEADER)
+        await scene.admin.ask(delete("orders"))
+        await wait(5)
+        await reject_logins(scene, (1, LEADER))
+        await accept_logins(scene)
+        began_s = elapsed_s()
+        await scene.admin.ask(create("orders"))
+        assert elapsed_s() - began_s >= 3

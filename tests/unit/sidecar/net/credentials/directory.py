@@ -28,7 +28,7 @@ class Directory:
             broker.on_login = partial(self._before_login, broker.node_id)
 
     def _before_login(self, node_id, message):
-        _, user, password = message.decode().split("\0")
+        _, user, password = (*message.decode().split("\0"), "", "")[:3]
         if user != "alice":
             return
         is_valid = password in self.valid and node_id not in self.rejecting
@@ -50,6 +50,17 @@ async def restart(sidecar, *node_ids):
     assert logged_in(sidecar).isdisjoint(node_ids)
     for node_id in node_ids:
         await sidecar.brokers[node_id].start()
+
+
+async def cut_own_connections(sidecar, *node_ids, api_key=None):
+    """Closes the sidecar's own connections, or only those that have carried this API. Clients stay connected."""
+    for broker in map(sidecar.brokers.get, node_ids or sidecar.brokers):
+        own = {
+            each.connection for each in broker.asked if each.principal == "alice" and api_key in (None, each.api_key)
+        }
+        for number in own & broker._writers.keys():
+            broker.hang_up(number)
+    await wait(0.1)
 
 
 async def seconds_until(condition):

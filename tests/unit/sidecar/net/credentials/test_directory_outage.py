@@ -8,20 +8,32 @@ import pytest
 
 from tests.support.fake_broker import HangUp
 from tests.support.simulated_time import elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.brokers.network import SILENCE, wait
-from tests.unit.sidecar.net.credentials.directory import OLD, Directory, is_healthy, logged_in, restart, seconds_until
-from tests.unit.sidecar.net.simulated_sidecar import CREATE, METADATA, KafkaClient, simulated, with_logins
+from tests.unit.sidecar.net.brokers.network import SILENCE, delay, wait
+from tests.unit.sidecar.net.credentials.directory import (
+    NEW,
+    OLD,
+    Directory,
+    cut_own_connections,
+    is_healthy,
+    logged_in,
+    restart,
+    seconds_until,
+)
+from tests.unit.sidecar.net.simulated_sidecar import CREATE, METADATA, KafkaClient, reload, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
+from tidegate.sidecar.core.exchanges.events import ProgramEnded
+from tidegate.sidecar.core.routing.writes.doubts import Doubt
 
 LATE, LAG_S = 3, 2
 OUTAGE_S = 3
 
 
 @contextlib.asynccontextmanager
-async def beside_a_late_broker(network, lifetime_ms=0):
+async def beside_a_late_broker(network, lifetime_ms=0, **sasl):
     """Yields a sidecar whose cluster writes a record every 500 ms. Each write adds a topic to the brokers' listings."""
     loop = asyncio.get_running_loop()
-    async with simulated(network, broker_count=3, **with_logins(lifetime_ms=lifetime_ms)) as sidecar:
+    async with simulated(network, broker_count=3, **with_logins(lifetime_ms=lifetime_ms, **sasl)) as sidecar:
         cluster, offsets = sidecar.cluster, []
 
         def commit():
@@ -232,3 +244,128 @@ async def test_a_write_during_the_pause_does_not_blame_the_controllers(network, 
     assert "controllers" not in line
     assert "head" not in line
     assert "the sidecar cannot log in" in caplog.text
+
+
+async def lose_the_log_head(sidecar):
+    """Closes the connections for DescribeQuorum, and returns once the sidecar has failed to open them again."""
+    await cut_own_connections(sidecar, api_key=ApiKey.DESCRIBE_QUORUM)
+    writer = await sidecar.connect(1)
+    await writer.log_in("bob")
+    await writer.send(CREATE)
+    await wait(2.5)
+    assert (logged_in(sidecar), sidecar.app.readiness().guarantee) == ({1, 2, 3}, "degraded")
+
+
+def has_log_head(sidecar):
+    """Unlike a request for the sidecar's readiness, this does not make an idle sidecar probe sooner."""
+    return guarantee_of(sidecar.app.driver.core.cluster)[0] is Guarantee.FULL
+
+
+@pytest.mark.parametrize("closes", [False, True], ids=["error", "close"])
+@in_simulated_time
+async def test_the_log_head_is_fetched_again_when_the_pause_ends(network, caplog, closes):
+    async with beside_a_late_broker(network) as sidecar:
+        directory = Directory(sidecar)
+        directory.closes = closes
+        await wait(40)
+        begin_outage(directory)
+        await lose_the_log_head(sidecar)
+        (reason,) = sidecar.app.readiness().reasons
+        assert "the sidecar cannot log in on its connection for DescribeQuorum: " in reason
+        await seconds_until(partial(has_log_head, sidecar))
+        assert elapsed_s() - directory.rejected_s[-1] <= 6.1
+        assert await is_stale(partial(connect_directly, sidecar))
+        assert not await is_stale(sidecar.connect)
+    assert "ask whoever" not in caplog.text
+
+
+@pytest.mark.parametrize("ending", ["the directory is back", "a new password"])
+@in_simulated_time
+async def test_a_long_outage_without_the_log_head_obeys_the_pauses(network, ending):
+    async with beside_a_late_broker(network) as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        directory.valid = set()
+        await lose_the_log_head(sidecar)
+        dialled = len(network.dialled)
+        await wait(120)
+        assert len(directory.rejected_s) <= 8
+        assert len(network.dialled) - dialled <= 60
+        directory.valid = {OLD, NEW}
+        if ending == "a new password":
+            await reload(sidecar, NEW, 0)
+        assert await seconds_until(partial(has_log_head, sidecar)) <= (6 if ending == "a new password" else 31)
+
+
+@in_simulated_time
+async def test_one_broker_that_rejects_the_connection_for_the_log_head_costs_no_protection(network, caplog):
+    async with beside_a_late_broker(network) as sidecar:
+        directory = Directory(sidecar)
+        await wait(40)
+        directory.rejecting = {1}
+        await cut_own_connections(sidecar, api_key=ApiKey.DESCRIBE_QUORUM)
+        assert not await is_stale(sidecar.connect)
+        await wait(20)
+        assert 1 <= len(directory.rejected_s) <= 2
+    assert "the guarantee is now" not in caplog.text
+
+
+@in_simulated_time
+async def test_an_outage_of_the_logins_is_not_put_down_to_the_controllers(network, caplog):
+    async with beside_a_late_broker(network) as sidecar:
+        directory = Directory(sidecar)
+        await wait(5)
+        for broker in sidecar.brokers.values():
+            delay(broker, ApiKey.DESCRIBE_QUORUM, 0.2)
+        writer = await sidecar.connect(1)
+        await writer.log_in("bob")
+        await writer.send(CREATE)
+        begin_outage(directory, 20)
+        await cut_own_connections(sidecar)
+        await seconds_until(partial(is_healthy, sidecar))
+    assert "the sidecar cannot log in" in caplog.text
+    assert "the controllers are probably down" not in caplog.text
+
+
+@in_simulated_time
+async def test_a_read_at_a_broker_without_a_login_counts_once_the_login_is_back(network):
+    async with beside_a_late_broker(network, scram_users=("carol",)) as sidecar:
+        directory = Directory(sidecar)
+        await wait(5)
+        first, second = await sidecar.connect(1), await sidecar.connect(LATE)
+        await first.log_in_with_scram()
+        await second.log_in("bob")
+        await second.ask(METADATA)
+        directory.rejecting = {1}
+        await cut_own_connections(sidecar, 1)
+        directory.rejecting = set()
+        await wait(4.5)
+        direct = await connect_directly(sidecar, 2)
+        await direct.log_in("bob")
+        await direct.ask(CREATE)
+        direct.close()
+        seen = (await first.ask(METADATA))["topics"]
+        assert (len(seen), logged_in(sidecar)) == (1, {2, 3})
+        await seconds_until(partial(is_healthy, sidecar))
+        assert sidecar.brokers[LATE].position < int(seen[0]["name"].removeprefix("topic-"))
+        assert (await second.ask(METADATA))["topics"] == seen
+
+
+@pytest.mark.parametrize("lost", [None, ApiKey.DESCRIBE_QUORUM], ids=["all connections", "the log head"])
+@pytest.mark.parametrize("outage_s", [3, 60])
+@in_simulated_time
+async def test_the_final_wait_for_direct_writes_waits_for_the_login(network, lost, outage_s):
+    async with beside_a_late_broker(network) as sidecar:
+        directory, driver = Directory(sidecar), sidecar.app.driver
+        await wait(5)
+        begin_outage(directory, outage_s)
+        await cut_own_connections(sidecar, api_key=lost)
+        final_wait = driver.core.gate.final_wait
+        final_wait.verdict.include_whole_log()
+        driver.handle(ProgramEnded(True))
+        await seconds_until(lambda: not final_wait.is_waiting)
+        if outage_s == 3:
+            assert (final_wait.failures, final_wait.verdict.covers_whole_log) == ({}, True)
+            assert final_wait.verdict.whole_log_without_head is None
+        else:
+            assert final_wait.failures == dict.fromkeys(sidecar.brokers, Doubt.LATE)
