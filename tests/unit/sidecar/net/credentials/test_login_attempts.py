@@ -101,6 +101,12 @@ async def test_pause_is_short_again_after_an_acceptance():
 
 
 @in_simulated_time
+async def test_pause_for_one_rejecting_broker_grows_although_the_others_accept():
+    reached = await logins(await after_the_start(), {1}, 120)
+    assert [round(time_s - 100) for time_s, broker in reached if broker == 1] == [0, 6, 13, 27, 55, 86, 117]
+
+
+@in_simulated_time
 async def test_acceptance_ends_a_series_of_closed_logins():
     attempts = await after_the_start()
     for _ in range(5):
