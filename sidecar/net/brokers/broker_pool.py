@@ -64,6 +64,13 @@ class BrokerPool(BrokerMonitor):
         self._driver = driver
         self._channels: dict[NodeId, Channels] = {}
         connector.resolver.on_slow = self._warn_of_slow_dns
+        connector.access.report_recovery(self.retry_logins)
+
+    def retry_logins(self) -> None:
+        """Logs in at once wherever the sidecar's login has failed. Call this when a new secret or token is there."""
+        for node_id in self.cluster.obstacles.refused_logins.keys() & self._brokers.keys():
+            self._brokers[node_id].retry_login()
+        self.discovery.refresh()
 
     def _warn_of_slow_dns(self, host: str) -> None:
         text = f"DNS is slow: no answer for {one_line(host)} within {SLOW_S:g} s; check the name servers of this host"

@@ -186,6 +186,7 @@ class _InUse:
 
     prepared: LoadedSecurity
     secret: SecretFile
+    on_recovery: Callable[[], None] = lambda: None
 
 
 class Access:
@@ -242,9 +243,18 @@ class Access:
             self.close()
             self._in_use.secret = SecretFile(prepared.security, prepared.credentials)
         self._in_use.prepared = prepared
+        self.report_recovery(self._in_use.on_recovery)
         if prepared.tickets is not None:
             # The keytab may have been replaced, and only the Kerberos library reads it.
             self._attempts.end_pause(self.current())
+
+    def report_recovery(self, on_recovery: Callable[[], None]) -> None:
+        """Sets the callback that is called whenever an OAuth token or a Kerberos ticket is fetched after a failed
+        fetch. The callback stays set after `replace`.
+        """
+        self._in_use.on_recovery = on_recovery
+        if (source := self._prepared.tokens or self._prepared.tickets) is not None:
+            source.report_recovery(on_recovery)
 
     @property
     def inline_secret(self) -> str:

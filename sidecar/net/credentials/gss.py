@@ -45,6 +45,8 @@ class UnknownService(NoToken):
 class WrongKey(NoToken):
     """The KDC has rejected the key in the keytab. Repeated rejections may lock the account."""
 
+    may_lock_account = True
+
 
 class ServiceName(Enum):
     """The formats for the name of a broker's Kerberos service principal, in the order in which they are tried.

@@ -17,6 +17,7 @@ import logging
 import os
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -135,6 +136,10 @@ class Kerberos:
         The key of the broker's service principal may have been replaced.
         """
         self._renewal.refused()
+
+    def report_recovery(self, on_recovery: Callable[[], None]) -> None:
+        """Sets the callback that is called whenever a renewal of the tickets succeeds after a failed renewal."""
+        self._renewal.report_recovery(on_recovery)
 
     def close(self) -> None:
         """Stops renewing tickets, and frees the tickets that were obtained with a keytab."""

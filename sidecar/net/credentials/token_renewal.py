@@ -6,7 +6,7 @@ The tokens come from `token_sources`, and the tickets from `kerberos`. Nothing i
     half of the lifetime has passed          fetch the next token, in a thread
     a broker rejects the token               a later login starts that fetch early (`REFUSED_RENEWAL_S`)
     the fetch fails with a temporary error   retry as Kafka's client does
-    the retries fail too                     log once, and retry after 1, 2, 4 ... 30 s
+    the retries fail too                     log once, and retry after 1, 2, 4, 8, 10, 10 ... s
 
 Logins use the cached token until it expires or is replaced. A connection logs in again after at least three quarters of
 its SASL session, which ends at the latest when its token expires. By then, the next token has normally been fetched.
@@ -32,7 +32,10 @@ log = logging.getLogger("tidegate.access")
 
 FETCH_TIMEOUT_S: Final = 30.0
 RETRY_S_MIN: Final = 1.0
-RETRY_S_MAX: Final = 30.0
+RETRY_S_MAX: Final = 10.0
+"""The longest delay after a failed fetch. librdkafka retries at the same interval."""
+LOCKABLE_RETRY_S_MAX: Final = 30.0
+"""Replaces `RETRY_S_MAX` after a failure that counts toward the lockout of an account."""
 UNKNOWN_LIFETIME_RENEWAL_S: Final = 60.0
 """How often a token with an unknown expiry time is renewed.
 
@@ -60,7 +63,10 @@ class NoToken(Exception):
 
     Attributes:
         is_retriable: whether the same request may succeed if it is retried soon.
+        may_lock_account: whether repeated failures of this kind may lock the account.
     """
+
+    may_lock_account = False
 
     def __init__(self, message: str, *, is_retriable: bool = False) -> None:
         super().__init__(message)
@@ -111,6 +117,7 @@ class TokenRenewal:
         timeout: tuple[float, str] | None = None,
     ) -> None:
         self.is_needed = False
+        self._on_recovery: Callable[[], None] = lambda: None
         self._noun = noun
         self._timeout = timeout
         self._fetch = fetch
@@ -156,6 +163,10 @@ class TokenRenewal:
         """
         self._due_s = min(self._due_s, self._fetched_s + REFUSED_RENEWAL_S)
 
+    def report_recovery(self, on_recovery: Callable[[], None]) -> None:
+        """Sets the callback that is called whenever a fetch succeeds after a failed fetch."""
+        self._on_recovery = on_recovery
+
     def close(self) -> None:
         """Stops renewing the token."""
         self._is_closed = True
@@ -186,7 +197,8 @@ class TokenRenewal:
             if fault != self._fault and self._token.value:
                 log.warning("the %s cannot be renewed, and remains in use until it expires: %s", self._noun, fault)
             self._fault, delay_s = fault, max(self._retry_s, self._retries.backoff_s)
-            self._retry_s = min(2 * delay_s, RETRY_S_MAX)
+            may_lock_account = isinstance(error, NoToken) and error.may_lock_account
+            self._retry_s = min(2 * delay_s, LOCKABLE_RETRY_S_MAX if may_lock_account else RETRY_S_MAX)
         self._fetching, self._fetched_s = None, self._now_s()
         self._due_s = self._fetched_s + delay_s
         if self.is_needed:
@@ -224,6 +236,7 @@ class TokenRenewal:
             raise NoToken("the new one has expired already; check the clock of this machine")
         if self._fault:
             log.info("a new %s has been fetched", self._noun)
+            asyncio.get_running_loop().call_soon(self._on_recovery)
         self._token, self._fault, self._retry_s = token, "", RETRY_S_MIN
         return UNKNOWN_LIFETIME_RENEWAL_S if math.isinf(lifetime_s) else max(lifetime_s / 2, RETRY_S_MIN)
 

@@ -348,10 +348,7 @@ class OfferedSecrets:
         """
         pool = self._pool
         refused = pool.cluster.obstacles.refused_logins
-        for node_id in list(refused):
-            with contextlib.suppress(BrokerUnavailable):
-                pool.broker(node_id).retry_login()
-        pool.discovery.refresh()
+        pool.retry_logins()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(until_s):
                 # A login at a bootstrap server is not enough, because its clients are disconnected once the real broker

@@ -26,6 +26,7 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.credentials.token_renewal import NoToken
 from tidegate.sidecar.reloading import SecurityFiles
 from tidegate.sidecar.survey import ClusterUnreachable, surveying, wait_caught_up
 
@@ -211,7 +212,7 @@ async def test_wrong_keytabs(kdc, broker):
 
 async def test_reload_locks_no_account(kdc, monkeypatch):
     monkeypatch.setattr("tidegate.sidecar.core.cluster.new_connections.PAUSE_S_MAX", 0.05)
-    monkeypatch.setattr("tidegate.sidecar.net.credentials.token_renewal.RETRY_S_MAX", 0.01)
+    monkeypatch.setattr("tidegate.sidecar.net.credentials.token_renewal.LOCKABLE_RETRY_S_MAX", 0.01)
     monkeypatch.setattr("tidegate.sidecar.net.credentials.token_renewal.RETRY_S_MIN", 0.01)
     outdated = kdc.folder / "outdated.keytab"
     outdated.write_bytes(kdc.add("app").read_bytes())
@@ -323,3 +324,28 @@ def test_check_opens_the_keytab_without_the_kdc(kdc):
     assert CliRunner().invoke(tidegate, ["check", "--files", str(file)]).exit_code == 0
     keytab.write_text("BQIAAABH")
     assert "is not a keytab" in CliRunner().invoke(tidegate, ["check", "--files", str(file)]).stderr
+
+
+async def test_a_renewal_sends_no_kerberos_message_twice(kdc, broker):
+    """Kafka has a replay cache, so the login in place must not repeat the login on the second socket."""
+    logins = accept_kerberos(broker.fake, broker.keytab, lifetime_ms=3_600_000)
+    with client(broker, principal="app", keytab_file=kdc.add("app")) as log_in:
+        connection = await log_in.connector.connect(HostPort("kafka.test", 9092))
+        await connection.log_in_again()
+        assert await connection.api_versions()
+        connection.close()
+    firsts = broker.fake.asked_for(ApiKey.SASL_AUTHENTICATE)[::3]
+    assert (len(logins), [each.connection for each in firsts]) == (3, [1, 2, 1])
+    assert len({bytes(each.body["auth_bytes"]) for each in firsts}) == 3
+
+
+def test_only_a_rejected_key_counts_toward_a_lockout(kdc):
+    from tidegate.sidecar.net.credentials import gss
+
+    outdated = kdc.folder / "outdated.keytab"
+    outdated.write_bytes(kdc.add("app").read_bytes())
+    kdc.new_key("app")
+    for principal, may_lock_account in (("app", True), ("nobody", False)):
+        with pytest.raises(NoToken) as caught, contextlib.closing(gss.Keytab(outdated, principal)) as keytab:
+            keytab.renew(None)
+        assert caught.value.may_lock_account is may_lock_account

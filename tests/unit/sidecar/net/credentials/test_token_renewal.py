@@ -35,7 +35,7 @@ class Source:
         result = next(self._results)
         await asyncio.sleep(9999 if result is HANGS else self._takes_s)
         if isinstance(result, NoToken):
-            raise NoToken(str(result), is_retriable=result.is_retriable)
+            raise type(result)(str(result), is_retriable=result.is_retriable)
         return Token(f"token {len(self.asked_s)}", elapsed_s() + self.slept_s + result)
 
     async def login(self, at_s=0, is_trial=False):
@@ -66,14 +66,28 @@ async def test_a_token_without_any_lifetime_is_a_failure():
 
 @pytest.mark.logs("cannot be renewed, and remains in use")
 @in_simulated_time
-async def test_the_pauses_of_an_outage_double_up_to_30_s_and_each_outage_is_logged_once(caplog):
+async def test_the_pauses_of_an_outage_double_up_to_10_s_and_each_outage_is_logged_once(caplog):
     caplog.set_level(logging.INFO)
     source = Source(200, *[DOWN] * 7, 200, DOWN, DOWN, 200, noun="ticket")
     await source.login()
+    recovered_s = []
+    source.renewal.report_recovery(lambda: recovered_s.append(elapsed_s()))
     await sleep_until(300)
-    assert source.asked_s == [0, 100, 101, 103, 107, 115, 131, 161, 191, 291, 292, 294]
+    assert source.asked_s == [0, 100, 101, 103, 107, 115, 125, 135, 145, 245, 246, 248]
+    assert recovered_s == [145, 248]
     lines = ["the ticket cannot be renewed, and remains in use until it expires: down", "a new ticket has been fetched"]
     assert caplog.messages == lines * 2
+
+
+@in_simulated_time
+async def test_a_key_that_may_lock_its_account_is_retried_only_every_30_s():
+    class RejectedKey(NoToken):
+        may_lock_account = True
+
+    source = Source(RejectedKey("wrong key"))
+    await source.login()
+    await sleep_until(100)
+    assert source.asked_s == [0, 1, 3, 7, 15, 31, 61, 91]
 
 
 @in_simulated_time
