@@ -86,8 +86,8 @@ groups:
           summary: "The sidecar {{ $labels.instance }} cannot fully protect its clients from stale metadata."
           description: >-
             The sidecar still serves its clients, but a metadata read may miss a recent change. Read the reason at
-            /readyz. Often the sidecar's Kafka user lacks the permission Describe on the cluster, or no controller is
-            active.
+            /readyz. Often a broker rejects the sidecar's login, the sidecar's Kafka user lacks the permission Describe
+            on the cluster, or no controller is active.
 
       - alert: TidegateNewConnectionsFail
         expr: tidegate_brokers_failing_new_connections > 0
