@@ -41,7 +41,7 @@ class Counters(Traffic):
     Attributes:
         requests: the number of requests for each API key and decision (see `DECISIONS`). Requests that the relay
             forwards by itself are counted in `relayed_requests` instead.
-        holds: the number of held requests and responses for each API key, reason and outcome (see `OUTCOMES`).
+        holds: the number of waits of requests and responses for each API key, reason and outcome (see `OUTCOMES`).
         given_up: the number of write responses that were delivered without waiting for a broker, for each node id and
             `write_barrier.Cause`.
         prevented: for each API key, the number of reads that were kept from the client's broker while that broker
