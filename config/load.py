@@ -79,9 +79,30 @@ class _CommandCluster(Section):
 
 
 class _CommandConfig(Section):
-    """The pydantic model for a YAML file that is passed with the option `--command-config`."""
+    """The pydantic model for a YAML file of the option `--command-config` that leaves out the section `cluster`."""
 
     cluster: _CommandCluster = _CommandCluster()
+
+
+class _ClusterWithoutBrokers(_CommandCluster):
+    bootstrap_servers: tuple[str, ...] = ()
+    """This key is never set. It is defined so that the message about an unknown key can suggest it."""
+
+
+class _ConfigWithoutBrokers(Section):
+    """The pydantic model for a YAML file of the option `--command-config` whose section `cluster` names no brokers."""
+
+    cluster: _ClusterWithoutBrokers
+
+
+class _ConfigWithBrokers(Section):
+    """The pydantic model for a YAML file of the option `--command-config` that has only a section `cluster` with
+    brokers.
+
+    `SidecarConfig` would check the section against the default listener, which the command does not use.
+    """
+
+    cluster: Cluster
 
 
 def load_sidecar(path: str | Path) -> SidecarConfig:
@@ -139,8 +160,8 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
 
     A YAML file is a backend's configuration if more of its top-level keys belong to the backend than to the sidecar.
     For a client's properties, the result is the section `cluster`, whose `bootstrap_servers` is empty if the file has
-    no servers. Raises the same errors as `load_sidecar`, and refuses properties that set neither servers nor a
-    security protocol.
+    no servers. Raises the same errors as `load_sidecar`. It also refuses properties without servers if they set no
+    security protocol, or if they have a misspelt `bootstrap.servers`.
     """
     from tidegate.config.backend import BackendConfig
 
@@ -172,11 +193,19 @@ def read_command_config(
         ConfigError: with all errors of the file, sorted by line.
     """
     content = read_unmarked(path)
+    setting = "the argument bootstrap" if interface == "python" else "--bootstrap"
     if (properties := _properties(path, content)) is not None:
         keys = _from_properties(path, properties, interface)
     else:
-        cluster, key_prefix = _command_cluster(_document(text_of(path, content), str(path)))
-        keys = {key: value for key, value in cluster if key in ("bootstrap_servers", *_CommandCluster.model_fields)}
+        document = _document(text_of(path, content), str(path))
+        cluster, key_prefix = _command_cluster(document)
+        keys = {key: value for key, value in cluster if key in _CommandCluster.model_fields}
+        if isinstance(cluster, Cluster):
+            keys["bootstrap_servers"] = cluster.bootstrap_servers
+        elif needs_brokers and document.value:
+            # An empty file gets the advice for properties below, because the added line decides the file's format.
+            remedy = f"{_how_to_add_brokers(_sections_around(document.value))}, or name the brokers ({setting})"
+            raise ConfigError([Fault(name=str(path), reason=f"has no brokers; {remedy}")])
         origin = Origin(interface=interface, is_command_config=True, key_prefix=key_prefix)
         # A sidecar's whole configuration can have its own `command_config`. The origin then already refers to that
         # file.
@@ -185,7 +214,7 @@ def read_command_config(
     if needs_brokers and "bootstrap_servers" not in keys:
         from tidegate.config.clients.client_settings import no_brokers
 
-        raise ConfigError([no_brokers(properties or {}, str(path), "--bootstrap")])
+        raise ConfigError([no_brokers(properties or {}, str(path), setting)])
     return {**keys, "command_config": Path(path)}
 
 
@@ -209,12 +238,13 @@ def _from_properties(
 
     Args:
         is_check: the user has asked to check the file. Then warn of every unused security protocol in the file, even
-            if there is a good reason why it is unused, and refuse a file that sets neither brokers nor a protocol.
+            if there is a good reason why it is unused. Refuse a file that sets neither brokers nor a protocol, or
+            whose brokers are under a misspelt key.
 
     Raises:
         ConfigError: some properties are invalid or not supported.
     """
-    from tidegate.config.clients.client_settings import cluster_keys, nothing_found
+    from tidegate.config.clients.client_settings import check_unread_servers, cluster_keys, nothing_found
     from tidegate.config.clients.unused_protocols import warn_of_unused_protocols
 
     keys = cluster_keys(properties, system_properties())
@@ -224,6 +254,8 @@ def _from_properties(
         warn_of_unused_protocols(properties)
     if is_check and not is_understood:
         raise nothing_found(properties, str(path))
+    if is_check and "bootstrap_servers" not in keys:
+        check_unread_servers(properties, str(path))
     origin = Origin(interface=interface, form="properties", is_command_config=True)
     return {**keys, "security": keys["security"].with_origin(origin)}
 
@@ -257,20 +289,59 @@ def _command_cluster(document: Document) -> tuple[Section, str]:
     as `cluster.security.`.
     """
     tree: Plain = document.value
+    if _is_whole_configuration(tree):
+        return _parse_sidecar(document).cluster, "cluster.security."
+    around = _sections_around(tree)
+    model: type[_CommandConfig | _ConfigWithBrokers | _ConfigWithoutBrokers]
     match tree:
-        case {"cluster": {"bootstrap_servers": _} | {"command_config": _}}:
-            return _parse_sidecar(document).cluster, "cluster.security."
-    around: KeyPath = ("cluster", "security")
-    if isinstance(tree, dict) and "cluster" in tree:
-        around = ()
-    elif isinstance(tree, dict) and "security" in tree:
-        around = ("cluster",)
-    _expand_homes(_CommandConfig, document, around)
+        case {"cluster": {"bootstrap_servers": _}}:
+            model = _ConfigWithBrokers
+        case {"cluster": _}:
+            model = _ConfigWithoutBrokers
+        case _:
+            model = _CommandConfig
+            _refuse_misplaced_brokers(document, around)
+    _expand_homes(model, document, around)
     for key in reversed(around):
         tree = {str(key): tree}
-    config = _from_document(_CommandConfig, document, tree, depth=len(around))
+    config = cast("_CommandConfig", _from_document(model, document, tree, depth=len(around)))
     _refuse_blanks(config, document, document.blanks, around)
     return config.cluster, "".join(f"{key}." for key in ("cluster", "security")[len(around) :])
+
+
+def _is_whole_configuration(tree: Plain) -> bool:
+    """Return whether the YAML of a `--command-config` file has to be validated as the configuration of a sidecar."""
+    match tree:
+        case {"cluster": {"command_config": _}}:
+            return True
+        case {"cluster": {"bootstrap_servers": _}, **others}:
+            return bool(others)
+        case {"cluster": _, **others}:
+            return not others.keys().isdisjoint(SidecarConfig.model_fields)
+    return False
+
+
+def _sections_around(tree: Plain) -> KeyPath:
+    """Return the enclosing sections that the YAML of a `--command-config` file leaves out."""
+    if isinstance(tree, dict) and "cluster" in tree:
+        return ()
+    return ("cluster",) if isinstance(tree, dict) and "security" in tree else ("cluster", "security")
+
+
+def _how_to_add_brokers(around: KeyPath) -> str:
+    """Return the advice for adding brokers to a YAML file that leaves out the sections `around`."""
+    add = "add bootstrap_servers to the section cluster"
+    return f"move the security settings into the section cluster.security and {add}" if around else add
+
+
+def _refuse_misplaced_brokers(document: Document, around: KeyPath) -> None:
+    """Raise `ConfigError` if a YAML file without the section `cluster` has a key that seems to name the brokers."""
+    from tidegate.config.clients.client_settings import is_like_servers
+
+    for key in document.value if isinstance(document.value, dict) else ():
+        if is_like_servers(str(key)):
+            reason = f"the sidecar does not read the brokers from this line; {_how_to_add_brokers(around)}"
+            raise ConfigError([*document.faults, Fault(name=document.name, line=document.line((key,)), reason=reason)])
 
 
 def from_arguments(

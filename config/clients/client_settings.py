@@ -32,7 +32,7 @@ log = logging.getLogger("tidegate.config")
 
 _OF_SECURITY: Final = re.compile(r"(ssl|sasl)[._-]|security\.protocol$", re.IGNORECASE)
 _LIKE_PROTOCOL: Final = re.compile(r"^protocol$|security[._-]?protocol", re.IGNORECASE)
-_LIKE_SERVERS: Final = re.compile(r"bootstrap[._-]?server", re.IGNORECASE)
+_LIKE_SERVERS: Final = re.compile(r"bootstrap[._-]?(server|broker)", re.IGNORECASE)
 _PREFIXED_PROTOCOL: Final = re.compile(r"(?!ssl\.|sasl\.)([\w.-]{1,100}\.)security\.protocol")
 _TLS_PREFIX: Final = re.compile(r"(^|[,\s])(SASL_)?SSL://", re.IGNORECASE)
 _TRUE_TO_LIBRDKAFKA: Final = ("true", "t", "1")
@@ -51,6 +51,8 @@ _RENAME_ALL: Final = (
     "sasl.mechanism, either sasl.jaas.config or sasl.username and sasl.password, and any other sasl.* and ssl.* keys"
 )
 """The advice for a file whose keys are written like environment variables."""
+_NO_SERVERS: Final = "has no bootstrap.servers"
+_RENAME_SERVERS: Final = "if this line has the brokers, it needs exactly the name bootstrap.servers"
 
 
 def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | None = None) -> dict[str, Any]:
@@ -88,7 +90,34 @@ def no_brokers(properties: Mapping[str, Property], name: str, setting: str) -> F
     """Return the error for the file `name`, whose `properties` set no brokers. The user could also give the brokers
     with the option or key `setting`.
     """
-    return _missing_servers(properties, name, "has no bootstrap.servers", f"add them, or name the brokers ({setting})")
+    return _missing_servers(properties, name, _NO_SERVERS, f"add them, or name the brokers ({setting})")
+
+
+def check_unread_servers(properties: Mapping[str, Property], name: str) -> None:
+    """Report each line of the file `name` that looks like `bootstrap.servers`. Call this only if `properties` set no
+    brokers.
+
+    A correct key with a prefix, such as `producer.bootstrap.servers`, causes only a warning, because the line may be
+    meant for another program.
+
+    Raises:
+        ConfigError: with each line whose key is misspelt.
+    """
+    faults = []
+    for setting in properties.values():
+        if setting.key not in SERVERS and is_like_servers(_name(setting)):
+            fault = Fault(name=name, line=setting.line, reason=f"{_NO_SERVERS}; {_RENAME_SERVERS}")
+            if setting.key.endswith(tuple(f".{key}" for key in SERVERS)):
+                log.warning("%s", fault)
+            else:
+                faults.append(fault)
+    if faults:
+        raise ConfigError(faults)
+
+
+def is_like_servers(key: str) -> bool:
+    """Return whether `key` resembles the name of a client's property for the brokers."""
+    return bool(_LIKE_SERVERS.search(key) or get_close_matches(key.lower(), SERVERS, cutoff=0.85))
 
 
 def _missing_servers(properties: Mapping[str, Property], name: str, reason: str, remedy: str) -> Fault:
@@ -98,10 +127,8 @@ def _missing_servers(properties: Mapping[str, Property], name: str, reason: str,
     for setting in properties.values():
         if setting.key in SERVERS:
             return Fault(name=name, line=setting.line, reason=f"{reason}; the value in this line is empty")
-        key = _name(setting)
-        if _LIKE_SERVERS.search(key) or get_close_matches(key, ["bootstrap.servers"], cutoff=0.85):
-            rename = "if this line has the brokers, it needs exactly the name bootstrap.servers"
-            return Fault(name=name, line=setting.line, reason=f"{reason}; {rename}")
+        if is_like_servers(_name(setting)):
+            return Fault(name=name, line=setting.line, reason=f"{reason}; {_RENAME_SERVERS}")
     return Fault(name=name, reason=f"{reason}; {remedy}")
 
 

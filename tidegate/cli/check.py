@@ -29,9 +29,10 @@ def check(ctx: click.Context, file: str | None, config_file: str | None, files: 
     the first twenty errors are printed to standard error as `FILE:LINE: key.path: reason`.
 
     For a client's properties, the command prints the connection settings that it has found, such as `2
-    brokers, SSL, no login`. If it finds neither brokers nor a security.protocol, the exit code is 2. If
-    the result is PLAINTEXT although the file has a security.protocol with TLS or SASL, the command
-    warns that this setting is not used.
+    brokers, SSL, no login`. If it finds neither brokers nor a security.protocol, the exit code is 2. A
+    file without brokers is also invalid if it has a misspelt bootstrap.servers. If the result is
+    PLAINTEXT although the file has a security.protocol with TLS or SASL, the command warns that this
+    setting is not used.
 
     \b
     Example:

@@ -69,6 +69,41 @@ def test_file_without_kafka_settings_fails_only_the_check(tmp_path, name, text, 
     assert from_arguments(bootstrap="broker", command_config=tmp_path / name).cluster.security.protocol == "PLAINTEXT"
 
 
+SASL = f"security.protocol=SASL_SSL\n{LOGIN}"
+RENAME = "has no bootstrap.servers; if this line has the brokers, it needs exactly the name bootstrap.servers"
+
+
+@pytest.mark.parametrize(
+    "key",
+    [
+        "bootstrap.server",
+        "bootstrap_servers",
+        "boostrap.servers",
+        "Boostrap.Servers",
+        "bootstrap.brokers",
+        "metadata.brokers.list",
+        "export KAFKA_BOOTSTRAP_SERVERS",
+    ],
+)
+def test_misspelt_brokers_beside_a_login_are_named(tmp_path, key):
+    result = check(tmp_path, "a.properties", f"{SASL}{key}=kafka:9093\n")
+    assert (result.exit_code, result.stdout) == (2, "")
+    assert f"a.properties:5: {RENAME}\n" in result.stderr
+    assert "hunter2" not in result.stderr
+    assert check(tmp_path, "a.properties", f"{SASL}{key}=kafka:9093\nbootstrap.servers=kafka:9093\n").exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("line", "warned"),
+    [("", []), ("bootstrap.servers=", []), ("bootstrap.controllers=a:1", []), ("producer.bootstrap.servers=a:1", [5])],
+)
+def test_login_without_brokers_is_valid(tmp_path, caplog, line, warned):
+    result = check(tmp_path, "a.properties", f"{SASL}{line}\n")
+    assert result.exit_code == 0
+    assert result.stdout.endswith("no brokers, SASL_SSL, login with PLAIN\n")
+    assert warned_lines(caplog) == warned
+
+
 @pytest.mark.parametrize("prefix", ["KAFKA_", "export KAFKA_", ""])
 @pytest.mark.parametrize(
     "login",
