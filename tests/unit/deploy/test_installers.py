@@ -1,6 +1,7 @@
 """The installs that the README gives, and their upgrades under a running sidecar. They use the package index."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -12,6 +13,7 @@ import uv
 from tests.support.installing import TIMEOUT_S, copy_of_source
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.programs import program
+from tests.support.recipes import ROOT
 from tests.support.waiting import PATIENCE_S
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
@@ -73,6 +75,22 @@ def with_pipx(user):
     user.run(pipx, "upgrade", "tidegate")
 
 
+def with_pipx_from_a_wheel(user):
+    pipx = program("pipx", "pipx")
+    page = (ROOT / "docs/reference/upgrading.md").read_text()
+    ((variable, options),) = re.findall(r"`(\w+=\w+) pipx (install [^`]+)`", page)
+
+    def built_wheel():
+        user.run(user.home / "builder/bin/pip", "wheel", "--no-deps", "--wheel-dir", "dist", ".", cwd=user.clone)
+        (wheel,) = user.clone.glob("dist/*.whl")
+        return f"{wheel}{WITH_EXTRA.removeprefix('.')}"
+
+    user.run(sys.executable, "-m", "venv", user.home / "builder")
+    user.run(pipx, "install", built_wheel())
+    yield user.home / "pipx/venvs/tidegate/bin/python"
+    user.run("env", variable, pipx, *options.split(), built_wheel())
+
+
 def with_uv(user):
     user.run(uv.find_uv_bin(), "tool", "install", WITH_EXTRA, cwd=user.clone)
     yield user.home / "uv/tidegate/bin/python"
@@ -97,7 +115,7 @@ def log_until_ready(process):
     pytest.fail(f"the sidecar has ended: {log}")
 
 
-@pytest.mark.parametrize("installer", [with_pipx, with_uv, with_venv])
+@pytest.mark.parametrize("installer", [with_pipx, with_pipx_from_a_wheel, with_uv, with_venv])
 def test_upgrade_reaches_running_sidecar(installer, tmp_path):
     """The number of the version stays, as between two releases, so an installer may see nothing to do."""
     user = User(tmp_path)
