@@ -326,7 +326,9 @@ async def test_a_session_that_cannot_be_renewed_counts_as_a_refused_login(networ
         await settle()
         sasl.passwords.clear()
         await wait(8.5)
-        assert owner.events == [OPENED, ProbeDelayed(1, 0, False), *[LoginRefused(1, WRONG_PASSWORD)] * 2]
+        assert owner.events == [OPENED], "the session still lasts"
+        await wait(1)
+        assert owner.events == [OPENED, *[LoginRefused(1, WRONG_PASSWORD)] * 2]
 
 
 @in_simulated_time
