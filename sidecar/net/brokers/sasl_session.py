@@ -11,9 +11,8 @@ connections first try the login on a second socket:
     the login is rejected, or has no token      keep the session, and try again after half of the time that is left
     the login is closed, or gets no response    keep the session until the last attempt
 
-The *last attempt* comes just before the session ends, and is made in place. Further closed logins would start a pause
-(`LoginAttempts`), which could prevent the last attempt. For the same principal, the second socket is never kept,
-because a load balancer may have led it to another broker.
+The *last attempt* comes just before the session ends, and is made in place. For the same principal, the second
+socket is never kept, because a load balancer may have led it to another broker.
 
 The connection has the socket, the queue of requests and the timer. `credentials.sasl` has the messages of a login.
 """
@@ -184,6 +183,7 @@ async def _log_in_on_second_socket(
     can_wait = session.needs_second_socket
     # Connecting and logging in each get at most half of the time until the last attempt.
     timeout_ms = min(session.timeout_ms, round(session.spare_s * 1000 / 2)) if can_wait else session.timeout_ms
+    sent = replace(current, is_precheck=can_wait) if isinstance(current, Credentials) else current
     try:
         second = await connection.open_another(tls, timeout_ms)
     except BrokerUnavailable:
@@ -192,13 +192,13 @@ async def _log_in_on_second_socket(
         cleanup.callback(second.close)
         connection.ensure_open()
         try:
-            renewed = await _log_in(second, session.login, current, timeout_ms, tls)
+            renewed = await _log_in(second, session.login, sent, timeout_ms, tls)
         except BrokerUnavailable as error:
             if error.cause == "login" or can_wait:
                 raise
             return None
         cleanup.pop_all()
-    return second, replace(renewed, timeout_ms=session.timeout_ms)
+    return second, replace(renewed, credentials=current, timeout_ms=session.timeout_ms)
 
 
 async def _move(

@@ -114,6 +114,7 @@ class Credentials:
         host: the advertised host of the broker, for which the Kerberos ticket is requested.
         is_trial: whether the login only tests that new connections work, so that no client depends on its result.
         is_offered: whether `OfferedSecrets` is testing the secret. That class judges closed logins itself.
+        is_precheck: whether the login tests the secret before a re-authentication, which can also do without the test.
         is_for_client: whether the sidecar logs in on a client's connection, and not on a connection of its own.
         attempts: records the result of each login with these credentials, and may prevent a login.
         advice: the texts that tell the user which setting to change if the login fails.
@@ -130,6 +131,7 @@ class Credentials:
     context: KerberosContext | None = None
     is_trial: bool = False
     is_offered: bool = False
+    is_precheck: bool = False
     is_for_client: bool = False
     attempts: Attempts | None = field(default=None, compare=False, repr=False)
     advice: Advice = field(default=OF_CONFIG_FILE, compare=False, repr=False)

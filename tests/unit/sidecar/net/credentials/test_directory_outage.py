@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import random
 from functools import partial
 
 import pytest
@@ -24,6 +25,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
 from tidegate.sidecar.core.routing.writes.doubts import Doubt
+from tidegate.sidecar.net.brokers import sasl_session
 
 LATE, LAG_S = 3, 2
 OUTAGE_S = 3
@@ -165,6 +167,20 @@ async def test_sessions_are_renewed_although_new_connections_fail(network, fault
         assert all(session.left_s > 50 for session in sessions) is not fault.startswith("logins")
         assert await stays_healthy(sidecar, 70)
         assert (probe_sockets(sidecar), len(network.dialled) > dialled) == (sockets, True)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("fault", ["logins are closed", "logins hang"])
+@pytest.mark.parametrize("seed", range(4))
+@in_simulated_time
+async def test_the_second_sockets_of_other_connections_prevent_no_last_attempt(network, monkeypatch, fault, seed):
+    """With jitter, some sessions begin their renewal while others make their last attempt."""
+    monkeypatch.setattr(sasl_session, "random", random.Random(seed))
+    async with beside_a_late_broker(network, 60_000) as sidecar:
+        assert await stays_healthy(sidecar, 100)
+        for broker in sidecar.brokers.values():
+            spoil_new_connections(network, broker, fault)
+        assert await stays_healthy(sidecar, 200)
 
 
 @in_simulated_time

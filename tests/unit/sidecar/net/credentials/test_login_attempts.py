@@ -174,3 +174,33 @@ async def test_corrected_mechanism_is_tried_at_once():
     attempts = await after_the_start()
     await logins(attempts, {1, 2, 3}, 1, replace(OTHER, mechanism="OAUTHBEARER"))
     assert len(await logins(attempts, set(), 1, OTHER)) == 3
+
+
+PRECHECK = replace(SECRET, is_precheck=True)
+
+
+@pytest.mark.parametrize("fault", [{}, {"response_s": 60, "timeout_s": 0.5}], ids=["close", "hang"])
+@in_simulated_time
+async def test_precheck_without_a_result_stops_only_further_prechecks_until_a_login_is_accepted(fault):
+    attempts = await after_the_start()
+    assert await logins(attempts, {1, 2, 3}, 5, PRECHECK, error=LoginClosed, **fault) == [(100, 1)]
+    began_s = elapsed_s()
+    assert (await logins(attempts, set(), 1))[0] == (began_s, 1)
+    assert len(await logins(attempts, set(), 1, PRECHECK)) == 3
+
+
+@pytest.mark.parametrize(("is_doubted", "waits_s"), [(False, 0), (True, 5)])
+@in_simulated_time
+async def test_login_overtakes_a_hanging_precheck_unless_a_rejection_is_likely(is_doubted, waits_s):
+    attempts = await after_the_start()
+    await logins(attempts, {1, 2, 3} if is_doubted else set(), 1)
+    await asyncio.sleep(60)
+    async with attempts.attempt(3, PRECHECK):
+        began_s = elapsed_s()
+        async with attempts.attempt(3, SECRET):
+            assert elapsed_s() - began_s == pytest.approx(waits_s, abs=0.01)
+
+
+@in_simulated_time
+async def test_rejected_prechecks_are_paused_like_other_logins():
+    assert await logins(await after_the_start(), {1, 2, 3}, 5, PRECHECK) == [(100, 1), (100.125, 2)]
