@@ -488,7 +488,7 @@ class BrokerConnection(asyncio.Protocol):
                 # Only probe connections set `_on_delay`. Their rejected logins are logged once for all brokers, in the
                 # message about the guarantee.
                 level = logging.WARNING if self._on_delay is None else logging.INFO
-                log.log(level, "re-authentication failed, the connection is closed: %s", error)
+                log.log(level, "re-authentication failed, the connection to %s is closed: %s", self.address, error)
 
     async def log_in_again(self) -> None:
         """Repeats the SASL authentication, or postpones it (see `renew_session`).

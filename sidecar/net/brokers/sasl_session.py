@@ -125,11 +125,11 @@ async def renew_session(connection: "BrokerConnection", session: SaslSession) ->
         if not is_intact or (delay_s := _retry_delay_s(session, error, is_last_attempt=is_last_attempt)) is None:
             raise
         if session.is_own and not session.is_postponed:
-            text = "re-authentication at %s is postponed, and the SASL session still lasts %.0f s: %s"
+            text = "re-authentication of a connection to %s is postponed, and the SASL session still lasts %.0f s: %s"
             log.warning(text, connection.address, session.left_s, error)
         return replace(session, renew_after_s=delay_s, is_postponed=True)
     if session.is_own and session.is_postponed:
-        log.info("the postponed re-authentication at %s has succeeded", connection.address)
+        log.info("the postponed re-authentication of a connection to %s has succeeded", connection.address)
     return renewed
 
 

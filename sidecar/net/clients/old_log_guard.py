@@ -112,7 +112,7 @@ class OldLogGuard:
         if demanded:
             self._retries.record_refusal(request, demanded)
             why = (
-                f"{broker_name(node_id)} is not known to have applied the deletion of their topic, and would lose them"
+                f"{broker_name(node_id)} is not known to have applied the deletion of their topic, and could lose them"
             )
             driver.warn(self._client.peer, f"gets NOT_LEADER_OR_FOLLOWER for records, because {why}")
         if deleted:

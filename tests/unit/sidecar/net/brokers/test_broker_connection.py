@@ -41,6 +41,7 @@ from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed, Repl
 TIMEOUT_MS = 60_000
 FRAME_BYTES_MAX = 1 << 16
 METADATA_VERSION = 12
+RENEWAL = "re-authentication of a connection to 127.0.0.1:9001"
 NO_TOPICS = {"topics": [], "allow_auto_topic_creation": False}
 
 Peer = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
@@ -409,7 +410,8 @@ async def test_a_login_that_cannot_be_renewed_ends_the_connection(
         sasl.passwords["alice"] = "new"
         async with asyncio.timeout(TIMEOUT_MS / 1000):
             assert await lost == "login"
-    assert "re-authentication failed, the connection is closed: SASL PLAIN login as 'alice' failed" in caplog.text
+    closed = f"re-authentication failed, the connection to {cluster.brokers[1].address} is closed"
+    assert f"{closed}: SASL PLAIN login as 'alice' failed" in caplog.text
 
 
 @pytest.mark.parametrize("cause", ["tls", "tls_alert", "tls_hello", "http", "protocol", "closed", "timeout", "connect"])
@@ -862,8 +864,8 @@ async def test_a_refused_renewal_is_logged_and_is_the_reason_that_calls_get(netw
     await wait(9)
     why = "SASL PLAIN login as 'alice' failed: Authentication failed"
     assert logged(caplog) == [
-        ("WARNING", f"re-authentication at 127.0.0.1:9001 is postponed, and the SASL session still lasts 2 s: {why}"),
-        (level, f"re-authentication failed, the connection is closed: {why}"),
+        ("WARNING", f"{RENEWAL} is postponed, and the SASL session still lasts 2 s: {why}"),
+        (level, f"re-authentication failed, the connection to 127.0.0.1:9001 is closed: {why}"),
     ]
     assert await failure(describe(it.connection)) == ("login", why)
 
@@ -976,8 +978,8 @@ async def test_a_rejected_renewal_is_retried_ever_sooner_and_warned_of_once(netw
     assert (attempts_s, logins(it.broker), it.lost) == ([68, 76, 80, 82, 84], [1, 2, 3, 4, 5, 1], [])
     why = "SASL PLAIN login as 'alice' failed: Authentication failed"
     assert logged(caplog) == [
-        ("WARNING", f"re-authentication at 127.0.0.1:9001 is postponed, and the SASL session still lasts 17 s: {why}"),
-        ("INFO", "the postponed re-authentication at 127.0.0.1:9001 has succeeded"),
+        ("WARNING", f"{RENEWAL} is postponed, and the SASL session still lasts 17 s: {why}"),
+        ("INFO", f"the postponed {RENEWAL} has succeeded"),
     ]
     assert len(network.open_wires) == 1
 
