@@ -158,16 +158,7 @@ def gated(run: Run) -> None:
                 measured |= short.measure(found, loads, DIRECT, HAPROXY, SIDECAR, INTERPRETED, BASELINE)
     target = Target(against=BASELINE, ratio=1, at_most=True) if run.baseline else Target(against=HAPROXY)
     _say(table("p50, us", measured, lambda each: each.p50_us, target, ".1f"))
-    added = {
-        load: {
-            name: replace(each, p50_us=each.p50_us - of_load[DIRECT].p50_us)
-            for name, each in of_load.items()
-            if name != DIRECT
-        }
-        for load, of_load in measured.items()
-    }
-    wanted = Target(against=HAPROXY, ratio=1.2, at_most=True)
-    _say(table("us added to the direct p50", added, lambda each: each.p50_us, wanted, ".1f"))
+    _added_latency(measured, Target(against=HAPROXY, ratio=1.2, at_most=True))
     _cpu(measured, target.against)
 
 
@@ -182,6 +173,11 @@ def kafka(run: Run) -> None:
         run.measure(found, loads, DIRECT)  # Warms up the JVM.
         measured = run.measure(found, loads, DIRECT, HAPROXY, SIDECAR, BASELINE)
         _rates("requests a second", measured, Target(against=DIRECT, ratio=0.5))
+        # A real broker's threads compete with the proxy for the cores, which the stub broker hardly does.
+        loads = [_load("Heartbeat", exchanges.heartbeat(), 1), _load("Metadata", exchanges.metadata(), 1)]
+        short = replace(run, rounds=run.short_rounds, seconds=run.short_seconds)
+        short.measure(found, loads, DIRECT)
+        _added_latency(short.measure(found, loads, DIRECT, HAPROXY, SIDECAR, BASELINE), Target(against=HAPROXY))
         measured = run.measure(found, _large(broker.fetch, broker.produce), HAPROXY_LARGE, SIDECAR)
         _rates("MB/s", measured, Target(against=HAPROXY_LARGE, ratio=0.95))
         _cpu(measured, HAPROXY_LARGE)
@@ -262,6 +258,18 @@ def _large(fetch: bytes, produce: bytes) -> list[Load]:
 
 def _rates(title: str, measured: Mapping[str, Mapping[str, Figures]], target: Target) -> None:
     _say(table(title, measured, lambda each: each.rate, target, ",.0f"))
+
+
+def _added_latency(measured: Mapping[str, Mapping[str, Figures]], target: Target) -> None:
+    added = {
+        load: {
+            name: replace(each, p50_us=each.p50_us - of_load[DIRECT].p50_us)
+            for name, each in of_load.items()
+            if name != DIRECT
+        }
+        for load, of_load in measured.items()
+    }
+    _say(table("us added to the direct p50", added, lambda each: each.p50_us, target, ".1f"))
 
 
 def _cpu(measured: Mapping[str, Mapping[str, Figures]], against: str, ratio: float | None = None) -> None:
