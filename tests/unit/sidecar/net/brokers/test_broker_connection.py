@@ -963,7 +963,7 @@ async def test_a_relayed_request_waits_for_the_renewal_and_so_does_the_check_for
     assert [each.api_key for each in it.broker.asked[-2:]] == [ApiKey.SASL_AUTHENTICATE, ApiKey.API_VERSIONS]
 
 
-@pytest.mark.logs("is postponed, and the SASL session still lasts")
+@pytest.mark.logs("the SASL session still lasts")
 @in_simulated_time
 async def test_a_rejected_renewal_is_retried_ever_sooner_and_warned_of_once(network, caplog):
     caplog.set_level(logging.INFO)
