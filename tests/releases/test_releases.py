@@ -78,7 +78,7 @@ def test_configurations_load(file):
 
 
 def test_the_stored_data_of_every_release_is_tested():
-    assert len(RELEASES) == 21
+    assert len(RELEASES) == 22
     assert sorted(folder.parent.name for folder in HERE.glob("*/data")) == RELEASES
 
 

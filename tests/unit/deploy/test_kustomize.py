@@ -26,7 +26,7 @@ def test_labelled_workloads_get_the_charts_sidecar_first(before, found):
     sources = [{"configMap": {"name": names["ConfigMap"]}}, {"secret": {"name": names["Secret"], "optional": True}}]
     own = pod_of(before)
     assert pod_of(found[before["metadata"]["name"]]) == own | {
-        "initContainers": [sidecar | {"image": "registry.example/tidegate:0.19.1"}, *own["initContainers"]],
+        "initContainers": [sidecar | {"image": "registry.example/tidegate:0.19.2"}, *own["initContainers"]],
         "volumes": [{"name": "tidegate", "projected": {"sources": sources}}, *own["volumes"]],
     }
 
