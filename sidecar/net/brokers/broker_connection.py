@@ -268,7 +268,7 @@ class BrokerConnection(asyncio.Protocol):
             response_ms: how long the broker takes to answer probes at present.
         """
         idle_s = time.monotonic() - max(self._received_s, self._muted_until_s)
-        if idle_s > IDLE_S and self.is_open and not self._waiting and self._queued_requests is None:
+        if idle_s > IDLE_S and self.is_open and not self._waiting and not self.is_reauthenticating:
             timeout_s = probe_timeout_ms / 4000 + 2 * max(self.round_trip_s, response_ms / 1000)
             close = partial(self._close_if_silent, self._responses, reference)
             late_s = time.monotonic() + timeout_s + ON_TIME_MS / 1000
@@ -508,7 +508,7 @@ class BrokerConnection(asyncio.Protocol):
             self._send(framed, correlation_id, on_response)
 
     @property
-    def queues_requests(self) -> bool:
+    def is_reauthenticating(self) -> bool:
         """Whether a re-authentication has begun on this connection's socket, so that new requests are queued."""
         return self._queued_requests is not None
 

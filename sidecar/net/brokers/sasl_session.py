@@ -27,6 +27,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.runtime.unpatched import random, time
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, closed_in_login, in_time, login_error
 from tidegate.sidecar.net.credentials.access import Access, ClientTls
+from tidegate.sidecar.net.credentials.login_attempts import TIMER_S
 from tidegate.sidecar.net.credentials.sasl import (
     Credentials,
     Login,
@@ -50,8 +51,6 @@ _LAST_ATTEMPT_S: Final = 1.0
 """The last attempt begins this long before the session ends, and earlier if logins are slow."""
 _SPARE_S_MIN: Final = 0.5
 """With less time than this before the last attempt, a login on a second socket could hardly finish."""
-_TIMER_S: Final = 0.001
-"""A timer can expire this much too early."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,7 +98,10 @@ class SaslSession:
 
     @property
     def needs_second_socket(self) -> bool:
-        """Whether a renewal that begins now must not risk the session by logging in in place first."""
+        """Whether a renewal that begins now has to try the login on a second socket first.
+
+        That applies to the sidecar's own sessions, until it is time for their last attempt.
+        """
         return self.is_own and _SPARE_S_MIN < self.spare_s < math.inf
 
 
@@ -121,7 +123,7 @@ async def renew_session(connection: "BrokerConnection", session: SaslSession) ->
     try:
         renewed = await _renew(connection, session)
     except BrokerUnavailable as error:
-        is_intact = connection.is_open and not connection.queues_requests and session.left_s > 0
+        is_intact = connection.is_open and not connection.is_reauthenticating and session.left_s > 0
         if not is_intact or (delay_s := _retry_delay_s(session, error, is_last_attempt=is_last_attempt)) is None:
             raise
         if session.is_own and not session.is_postponed:
@@ -136,14 +138,14 @@ async def renew_session(connection: "BrokerConnection", session: SaslSession) ->
 def _retry_delay_s(session: SaslSession, error: BrokerUnavailable, *, is_last_attempt: bool) -> float | None:
     """Returns the delay before the next attempt to renew a session that still works, or None if no attempt is left.
 
-    A session for a client gets another attempt only if a pause has prevented its login. So does any session after its
-    last attempt.
+    After the last attempt, and for a client's session, there is another attempt only if a pause (`LoginAttempts`) has
+    prevented the login.
     """
     if not session.is_own:
         delay_s = session.left_s / 2
         return delay_s if error.paused_s is not None and _RENEW_AFTER_S_MIN <= delay_s < math.inf else None
     if is_last_attempt:
-        delay_s = (error.paused_s or math.inf) + _TIMER_S
+        delay_s = (error.paused_s or math.inf) + TIMER_S
         return delay_s if delay_s < session.left_s else None
     spare_s = session.spare_s
     return spare_s / 2 if error.cause == "login" and spare_s / 2 >= _RENEW_AFTER_S_MIN else spare_s

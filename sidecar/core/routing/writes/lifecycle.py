@@ -188,14 +188,17 @@ class Lifecycle:
                 merged.bound.relax_for_outage(cluster.highest_position)
 
     def reset(self) -> None:
-        """Forgets the unapplied writes and the offsets of the others, except those of ``expired``."""
+        """Forgets the unapplied writes, and the offsets of the pending and unfound writes.
+
+        The expired writes stay, because their offsets are still valid after a failed login. See `forget_expired`.
+        """
         for write in self.pending:
             write.on_reset()
         self._unapplied.clear()
         self.unfound.reset()
 
     def forget_expired(self) -> None:
-        """Forgets the expired writes, because no broker will report an offset that could be compared with theirs."""
+        """Forgets the expired writes, because the metadata log was replaced, or the brokers hide their offsets."""
         self.expired = None
 
 

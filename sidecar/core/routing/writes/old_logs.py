@@ -92,7 +92,9 @@ class OldLogs:
 
         That is so if the broker has answered clients for ``wait_timeout_ms`` while it could not be probed, and also
         after the latest deletion. A paused broker does not qualify. When it resumes, it reads the waiting records
-        before it applies the deletion. Probes do not help either while a failed login hides the deletions' offsets.
+        before it applies the deletion.
+
+        A broker also counts as not probed while the sidecar cannot log in to fetch the log head for its deletions.
         """
         broker, answers = self._cluster.view.brokers.get(node_id), self._cluster.answers[node_id]
         if broker is not None and _can_be_probed(broker) and not self._offsets_await_head(node_id):
